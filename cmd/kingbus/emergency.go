@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/routing"
 )
 
 // emergencyWord is the answer that confirms an emergency.
@@ -41,7 +41,7 @@ then, and until kingbus has the commits of the emergency.`,
 		if *asJSON {
 			text = p.stderr
 		}
-		var plan switchover.EmergencyRecord
+		var plan routing.EmergencyRecord
 		done := func(result string) error {
 			if *asJSON {
 				return writeJSON(p.stdout, plan)
@@ -49,7 +49,7 @@ then, and until kingbus has the commits of the emergency.`,
 			_, err := fmt.Fprintln(p.stdout, result)
 			return err
 		}
-		r := switchover.EmergencyRequest{Ignore: *ignore, DryRun: true}
+		r := routing.EmergencyRequest{Ignore: *ignore, DryRun: true}
 		if plan, err = api.OpBeginEmergency.Call(ctx, c.Client, r); err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 )
 
@@ -42,7 +42,7 @@ func TestWarningAfterRejoin(t *testing.T) {
 		mux.HandleFunc(api.OpStartSwitchover.Pattern(), func(w http.ResponseWriter, _ *http.Request) {
 			if !rejoined {
 				w.WriteHeader(http.StatusConflict)
-			} else if err := writeJSON(w, switchover.Switch{To: "r1"}); err != nil {
+			} else if err := writeJSON(w, roster.Switch{To: "r1"}); err != nil {
 				t.Error(err)
 			}
 		})

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 )
 
 // textTo returns a printer without --json.
@@ -53,7 +53,7 @@ func TestJSON(t *testing.T) {
 // TestJSONOfSteps: commands that describe their steps print these on standard error with --json.
 func TestJSONOfSteps(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var v any = switchover.Switch{To: "db2", Step: switchover.StepDone, Warnings: []string{"a warning"}}
+		var v any = roster.Switch{To: "db2", Step: roster.StepDone, Warnings: []string{"a warning"}}
 		if strings.HasPrefix(r.URL.Path, api.OpRestoreServer.Path) {
 			v = map[string]any{"done": true}
 		}

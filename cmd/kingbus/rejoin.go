@@ -13,7 +13,8 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/remote"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -73,12 +74,12 @@ type rejoining struct {
 // rejoined is the JSON of `server rejoin` after a rewind.
 type rejoined struct {
 	changed
-	Rewind switchover.Rewind `json:"rewind"`
+	Rewind roster.Rewind `json:"rewind"`
 }
 
 func (r rejoining) run(ctx context.Context) error {
 	stderr := r.out.p.stderr
-	var rewound switchover.Rewind
+	var rewound roster.Rewind
 	err := r.rejoin(ctx)
 	copies := api.HasCode(err, api.CodeSurplus)
 	if copies && r.rewind {
@@ -89,7 +90,7 @@ func (r rejoining) run(ctx context.Context) error {
 		copies = r.rebuild && (reason == api.ReasonNotRewindable || api.HasCode(err, api.CodeSurplus))
 	}
 	if copies {
-		rewound, err = switchover.Rewind{}, r.replaceData(ctx, err)
+		rewound, err = roster.Rewind{}, r.replaceData(ctx, err)
 	} else if err == nil && r.rebuild && rewound.ID == 0 {
 		fmt.Fprintf(stderr, "%s was not rebuilt, because it can replicate with its present data\n", r.name)
 	}
@@ -104,7 +105,7 @@ func (r rejoining) run(ctx context.Context) error {
 	if unknown != nil {
 		changes = nil
 	}
-	rewound.Step = switchover.RewindDone
+	rewound.Step = roster.RewindDone
 	changes = append(changes, fmt.Sprintf("`kingbus server rewinds %d` saves the removed transactions", rewound.ID))
 	if *r.out.asJSON {
 		return r.out.data(rejoined{changed{true, result, changes}, rewound})
@@ -140,7 +141,7 @@ const rebuildWord = "rebuild"
 
 // confirmRebuild prints the warnings of a plan, and asks. With --rebuild, it asks only about warnings, and only
 // at a terminal.
-func confirmRebuild(p process, name string, plan switchover.Rebuild, rebuild bool) bool {
+func confirmRebuild(p process, name string, plan rejoin.Rebuild, rebuild bool) bool {
 	for _, warning := range plan.Warnings {
 		fmt.Fprintln(p.stderr, "warning:", printable(warning))
 	}
@@ -165,8 +166,8 @@ func (r rejoining) rejoin(ctx context.Context) error {
 	})
 }
 
-func (r rejoining) printRewind(plan switchover.Rewind) { r.printStep(rewindPlanText(r.name, plan)) }
-func (r rejoining) printStep(text string)              { fmt.Fprintln(r.out.steps(), text) }
+func (r rejoining) printRewind(plan roster.Rewind) { r.printStep(rewindPlanText(r.name, plan)) }
+func (r rejoining) printStep(text string)          { fmt.Fprintln(r.out.steps(), text) }
 
 // saveErrant writes the errant transactions into a new file in the current directory.
 func (r rejoining) saveErrant(write func(io.Writer) error) error {

@@ -11,8 +11,9 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/mysql/gtid"
 )
 
@@ -23,16 +24,16 @@ func TestRejoin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	started := switchover.Rebuild{From: "db2", Started: true}
+	started := rejoin.Rebuild{From: "db2", Started: true}
 	for name, tc := range map[string]struct {
 		flag    string
-		answers []switchover.Rebuild
+		answers []rejoin.Rebuild
 		says    string
 		code    int
 	}{
 		"not confirmed":    {"--rebuild=false", nil, "never got", exitFailed},
 		"no terminal":      {"--rebuild=false", nil, "needs --rebuild", exitFailed},
-		"until it is done": {"--rebuild", []switchover.Rebuild{started, {Done: true}}, "is a replica", 0},
+		"until it is done": {"--rebuild", []rejoin.Rebuild{started, {Done: true}}, "is a replica", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Chdir(t.TempDir())
@@ -56,7 +57,7 @@ func TestRejoin(t *testing.T) {
 				}
 			})
 			answer("GET /api/v1/servers", func() (int, any) {
-				return http.StatusOK, []switchover.Listed{
+				return http.StatusOK, []fleet.Listed{
 					{Server: mysqlctl.Server{Name: "db1"}, State: &mysqlctl.State{}, Errant: surplus},
 				}
 			})
@@ -116,7 +117,7 @@ func TestRebuildWithoutNeed(t *testing.T) {
 func TestRebuildDeclined(t *testing.T) {
 	var out bytes.Buffer
 	p := process{stdin: strings.NewReader("yes\n"), stderr: &out}
-	if confirmRebuild(p, "db1", switchover.Rebuild{}, false) || !strings.Contains(out.String(), "not confirmed") {
+	if confirmRebuild(p, "db1", rejoin.Rebuild{}, false) || !strings.Contains(out.String(), "not confirmed") {
 		t.Error(&out)
 	}
 }

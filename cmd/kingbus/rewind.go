@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 )
 
 // rewindPlanText describes a plan.
-func rewindPlanText(name string, plan switchover.Rewind) string {
+func rewindPlanText(name string, plan roster.Rewind) string {
 	switch {
 	case plan.ID != 0:
 		return "the rewind continues: " + rewindText(plan)
@@ -30,16 +30,16 @@ func rewindPlanText(name string, plan switchover.Rewind) string {
 }
 
 // rewindText describes a stored rewind.
-func rewindText(w switchover.Rewind) string {
+func rewindText(w roster.Rewind) string {
 	text := fmt.Sprintf("rewind %d of %s, begun %s: %s", w.ID, w.Server, w.Started.Format(time.RFC3339), stepText(w))
 	return printable(text)
 }
 
-func stepText(w switchover.Rewind) string {
+func stepText(w roster.Rewind) string {
 	switch w.Step {
-	case switchover.RewindFailed:
+	case roster.RewindFailed:
 		return "FAILED: " + w.Error
-	case switchover.RewindReverse, switchover.RewindReset:
+	case roster.RewindReverse, roster.RewindReset:
 		return "at the step " + string(w.Step)
 	}
 	return string(w.Step)

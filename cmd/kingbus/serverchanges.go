@@ -8,7 +8,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/remote"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/variable"
 )
@@ -20,7 +20,7 @@ const describeTime = 5 * time.Second
 
 // managedServer is what the changes on a server depend on.
 type managedServer struct {
-	switchover.Listed
+	fleet.Listed
 	// follow reports whether kingbus_failover is "follow".
 	follow bool
 }

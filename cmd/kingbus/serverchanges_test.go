@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/variable"
 )
@@ -29,7 +29,7 @@ func TestServerChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	type listed = switchover.Listed
+	type listed = fleet.Listed
 	add, up := "add db1 db1 --user u --password-file -", &mysqlctl.State{}
 	for _, tc := range []struct {
 		command  string

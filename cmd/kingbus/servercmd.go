@@ -14,8 +14,9 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -93,13 +94,13 @@ func serverListCommand(p process) *cobra.Command {
 	}
 	upgrade := cmd.Flags().Bool("upgrade", false,
 		"list the settings, accounts and plugins that stand in the way of an upgrade to MySQL 8.4 or 9.7")
-	check := func(ctx context.Context, c *client, list []switchover.Listed) error {
+	check := func(ctx context.Context, c *client, list []fleet.Listed) error {
 		if !*upgrade || len(list) == 0 {
 			return nil
 		}
 		return c.needUpgradeChecks(ctx)
 	}
-	show := func(_ context.Context, _ *client, list []switchover.Listed) error {
+	show := func(_ context.Context, _ *client, list []fleet.Listed) error {
 		if !*upgrade || len(list) == 0 {
 			return writeServers(p.stdout, list)
 		}
@@ -123,14 +124,14 @@ func (c *client) needUpgradeChecks(ctx context.Context) error {
 	return nil
 }
 
-func writeServers(out io.Writer, list []switchover.Listed) error {
+func writeServers(out io.Writer, list []fleet.Listed) error {
 	if len(list) == 0 {
 		_, err := fmt.Fprintln(out, "there are no managed servers; add one with `kingbus server add`")
 		return err
 	}
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	column := "" // only with priorities, so that the output of other clusters stays the same
-	if slices.ContainsFunc(list, func(l switchover.Listed) bool { return l.Priority != "" }) {
+	if slices.ContainsFunc(list, func(l fleet.Listed) bool { return l.Priority != "" }) {
 		column = "PRIORITY\t"
 	}
 	fmt.Fprintln(w, "NAME\tADDRESS\tROLE\tVERSION\tLACKS\t"+column+"CAN BE THE SOURCE")
@@ -164,7 +165,7 @@ func writeServers(out io.Writer, list []switchover.Listed) error {
 }
 
 // writeUpgrades writes what stands in the way of an upgrade of each server.
-func writeUpgrades(out io.Writer, list []switchover.Listed) error {
+func writeUpgrades(out io.Writer, list []fleet.Listed) error {
 	var b strings.Builder
 	for _, l := range list {
 		lines := l.Upgrade
@@ -261,7 +262,7 @@ func newSource(to string, args []string) (string, error) {
 }
 
 // reportSwitch prints the result of a dry run, or follows a switchover or a failover to its end.
-func (c *client) reportSwitch(ctx context.Context, out printer, sw switchover.Switch, dry bool) error {
+func (c *client) reportSwitch(ctx context.Context, out printer, sw roster.Switch, dry bool) error {
 	if dry {
 		return errors.Join(writeDryRun(out.steps(), sw), out.data(sw))
 	}
@@ -305,7 +306,7 @@ After kingbus config set failover=auto, kingbus does this automatically for a lo
 		if err != nil {
 			return err
 		}
-		if err := (&switchover.Switch{To: name, Failover: true, Despite: *despite}).CheckDespite(); err != nil {
+		if err := (&roster.Switch{To: name, Failover: true, Despite: *despite}).CheckDespite(); err != nil {
 			return withCode(exitUsage, err)
 		}
 		body := api.SwitchSource{
@@ -319,7 +320,7 @@ After kingbus config set failover=auto, kingbus does this automatically for a lo
 	})
 }
 
-func writeDryRun(out io.Writer, sw switchover.Switch) error {
+func writeDryRun(out io.Writer, sw roster.Switch) error {
 	text := printable(sw.To) + " can become the source; nothing was changed\n"
 	if sw.Error != "" {
 		text += "but: " + printable(sw.Error) + "\n"
@@ -329,7 +330,7 @@ func writeDryRun(out io.Writer, sw switchover.Switch) error {
 }
 
 // watchSwitch prints the steps of a switch until it has ended, and returns its last state.
-func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.Switch) (switchover.Switch, error) {
+func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw roster.Switch) (roster.Switch, error) {
 	const every, patience = 200 * time.Millisecond, 15 * time.Second
 	for _, warning := range sw.Warnings {
 		fmt.Fprintf(out, "warning: %s\n", printable(warning))
@@ -367,13 +368,13 @@ func (c *client) watchSwitch(ctx context.Context, out io.Writer, sw switchover.S
 }
 
 // switchResult prints how a switch has ended, or returns that as an error.
-func switchResult(out io.Writer, sw switchover.Switch) error {
+func switchResult(out io.Writer, sw roster.Switch) error {
 	switch {
-	case sw.Step == switchover.StepFailed && sw.To == "": // a failover has found no server
+	case sw.Step == roster.StepFailed && sw.To == "": // a failover has found no server
 		return fmt.Errorf("the source was not replaced: %s", printable(sw.Error))
-	case sw.Step == switchover.StepFailed && sw.Error == sw.To+" is the source already":
+	case sw.Step == roster.StepFailed && sw.Error == sw.To+" is the source already":
 		return errors.New(printable(sw.Error))
-	case sw.Step == switchover.StepFailed:
+	case sw.Step == roster.StepFailed:
 		return fmt.Errorf("%s is not the source: %s", sw.To, printable(sw.Error))
 	}
 	fmt.Fprintf(out, "%s is the source\n", sw.To)

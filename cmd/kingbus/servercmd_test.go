@@ -10,8 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 )
 
 // TestSwitchEnd checks the messages at the end of a switch. A failover succeeds even though the old
@@ -19,18 +20,18 @@ import (
 func TestSwitchEnd(t *testing.T) {
 	const rest = "db1 is no replica yet"
 	tests := map[string]struct {
-		sw     switchover.Switch
+		sw     roster.Switch
 		failed bool
 	}{
-		"switch":                         {switchover.Switch{Step: switchover.StepDone}, false},
-		"switch with an unfinished step": {switchover.Switch{Step: switchover.StepDone, Error: rest}, true},
-		"failover": {switchover.Switch{Step: switchover.StepDone, Error: rest, Failover: true},
+		"switch":                         {roster.Switch{Step: roster.StepDone}, false},
+		"switch with an unfinished step": {roster.Switch{Step: roster.StepDone, Error: rest}, true},
+		"failover": {roster.Switch{Step: roster.StepDone, Error: rest, Failover: true},
 			false},
-		"failover without a link": {switchover.Switch{
-			Step: switchover.StepDone, Error: "not followed", Failover: true,
-			Took: []switchover.StepTime{{Step: switchover.StepFollow}},
+		"failover without a link": {roster.Switch{
+			Step: roster.StepDone, Error: "not followed", Failover: true,
+			Took: []roster.StepTime{{Step: roster.StepFollow}},
 		}, true},
-		"failed failover": {switchover.Switch{Step: switchover.StepFailed, Error: rest, Failover: true},
+		"failed failover": {roster.Switch{Step: roster.StepFailed, Error: rest, Failover: true},
 			true},
 	}
 	for name, tc := range tests {
@@ -44,7 +45,7 @@ func TestSwitchEnd(t *testing.T) {
 			if said := fmt.Sprint(out.String(), err); !strings.Contains(said, tc.sw.Error) {
 				t.Errorf("the unfinished step is not reported: %q", said)
 			}
-			done := tc.sw.Step == switchover.StepDone
+			done := tc.sw.Step == roster.StepDone
 			if strings.Contains(out.String(), "db2 is the source") != done {
 				t.Errorf("said %q", out.String())
 			}
@@ -54,7 +55,7 @@ func TestSwitchEnd(t *testing.T) {
 
 // TestNoCandidate: a failover that has found no server has no name to report.
 func TestNoCandidate(t *testing.T) {
-	sw := switchover.Switch{Step: switchover.StepFailed, Failover: true, Error: "no managed server can replace it"}
+	sw := roster.Switch{Step: roster.StepFailed, Failover: true, Error: "no managed server can replace it"}
 	err := newClient("", "", nil).reportSwitch(t.Context(), textTo(io.Discard), sw, false)
 	if want := "the source was not replaced: " + sw.Error; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
@@ -63,7 +64,7 @@ func TestNoCandidate(t *testing.T) {
 
 // TestSourceAlready: a switchover to the source must not say that the server is not the source.
 func TestSourceAlready(t *testing.T) {
-	sw := switchover.Switch{Step: switchover.StepFailed, To: "db2", Error: "db2 is the source already"}
+	sw := roster.Switch{Step: roster.StepFailed, To: "db2", Error: "db2 is the source already"}
 	err := newClient("", "", nil).reportSwitch(t.Context(), textTo(io.Discard), sw, false)
 	if err == nil || err.Error() != sw.Error {
 		t.Errorf("got %v, want %s", err, sw.Error)
@@ -74,7 +75,7 @@ func TestSourceAlready(t *testing.T) {
 func TestServerList(t *testing.T) {
 	server := func(name string) mysqlctl.Server { return mysqlctl.Server{Name: name, Host: name, Port: 3306} }
 	var out bytes.Buffer
-	err := writeServers(&out, []switchover.Listed{
+	err := writeServers(&out, []fleet.Listed{
 		{Server: server("db1"), Source: true, State: &mysqlctl.State{SemiSync: true}},
 		{Server: server("db2"), State: &mysqlctl.State{}},
 		{Server: server("db3"), State: &mysqlctl.State{SemiSync: true}},
@@ -96,12 +97,12 @@ func TestServerList(t *testing.T) {
 // TestWatchReplacedSwitch: an automatic failover can begin before the command has seen its own result.
 func TestWatchReplacedSwitch(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if err := json.NewEncoder(w).Encode(switchover.Switch{ID: 2}); err != nil {
+		if err := json.NewEncoder(w).Encode(roster.Switch{ID: 2}); err != nil {
 			t.Error(err)
 		}
 	}))
 	defer node.Close()
-	sw := switchover.Switch{ID: 1, Step: switchover.StepCheck}
+	sw := roster.Switch{ID: 1, Step: roster.StepCheck}
 	err := newClient(node.URL, "", nil).reportSwitch(t.Context(), textTo(io.Discard), sw, false)
 	if err == nil || !strings.Contains(err.Error(), "`kingbus events") {
 		t.Errorf("got %v, want the command that shows the result", err)

@@ -11,7 +11,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 )
 
@@ -29,7 +29,7 @@ If the source is down when the pause ends, kingbus replaces it.`,
 	out := jsonFlag(cmd, p)
 	return asking(p, cmd, nil, func(ctx context.Context, c *client, args []string) error {
 		length, err := input.Duration(args[0])
-		if err != nil || length < time.Second || length > switchover.MaxPause {
+		if err != nil || length < time.Second || length > roster.MaxPause {
 			return usageError("a pause lasts from 1s to 7d, like 30min; `kingbus config set failover=off` has no end")
 		}
 		body := api.PauseFailover{Seconds: length.Seconds()}

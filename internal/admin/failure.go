@@ -7,7 +7,10 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/budget"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/switchover"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
@@ -152,19 +155,19 @@ func knownOfCluster() []failure {
 // knownOfData has the errors about MySQL servers and the binlog.
 func knownOfData() []failure {
 	return []failure{
-		{api.CodeNotFound, switchover.ErrNoServer, "`kingbus server list` shows the servers"},
-		{api.CodeNotFound, switchover.ErrNotAccepted, "`kingbus finding list` shows the accepted findings"},
-		{api.CodeConflict, switchover.ErrExists, "choose another name, or remove that server first"},
+		{api.CodeNotFound, roster.ErrNoServer, "`kingbus server list` shows the servers"},
+		{api.CodeNotFound, roster.ErrNotAccepted, "`kingbus finding list` shows the accepted findings"},
+		{api.CodeConflict, roster.ErrExists, "choose another name, or remove that server first"},
 		{api.CodeConflict, switchover.ErrUpgrade, "upgrade all nodes first, and then add the server"},
-		{api.CodeConflict, switchover.ErrNoDonor, "fix that for one server, and run `kingbus server rejoin` again"},
-		{api.CodeConflict, switchover.ErrBusy, "`kingbus source switch` shows its progress"},
-		{api.CodeConflict, switchover.ErrRewinding, "wait; `kingbus server rewinds` shows the progress"},
-		{api.CodeConflict, switchover.ErrRejoining, "wait; `kingbus server list` shows the result"},
-		{api.CodeNotFound, switchover.ErrNoRewind, "`kingbus server rewinds` shows the rewinds"},
-		{api.CodeSurplus, switchover.ErrNeedsCopy, "rebuild the server as the error says"},
+		{api.CodeConflict, fleet.ErrNoDonor, "fix that for one server, and run `kingbus server rejoin` again"},
+		{api.CodeConflict, roster.ErrBusy, "`kingbus source switch` shows its progress"},
+		{api.CodeConflict, roster.ErrRewinding, "wait; `kingbus server rewinds` shows the progress"},
+		{api.CodeConflict, rejoin.ErrRejoining, "wait; `kingbus server list` shows the result"},
+		{api.CodeNotFound, roster.ErrNoRewind, "`kingbus server rewinds` shows the rewinds"},
+		{api.CodeSurplus, roster.ErrNeedsCopy, "rebuild the server as the error says"},
 		{api.CodeConflict, mysqlctl.ErrNotReceiving, "fix the cause, and run `kingbus server rejoin` again"},
 		{api.CodeConflict, mysqlctl.ErrNotMoved, "fix the cause, and run the command again"},
-		{api.CodeSurplus, switchover.ErrSurplus, ""},
+		{api.CodeSurplus, rejoin.ErrSurplus, ""},
 		{api.CodeSurplus, mysqlctl.ErrCopying, ""},
 		{
 			api.CodeConflict, ErrNoArchive,
@@ -232,7 +235,7 @@ func FailureOf(err error) (status int, out api.Failure) {
 	out = api.Failure{Error: err.Error(), Code: f.code, Next: f.next}
 	if errors.Is(err, mysqlctl.ErrNotReceiving) {
 		out.Reason = api.ReasonNotReceiving
-	} else if errors.Is(err, switchover.ErrRewinding) || errors.Is(err, switchover.ErrRejoining) {
+	} else if errors.Is(err, roster.ErrRewinding) || errors.Is(err, rejoin.ErrRejoining) {
 		out.Reason = api.ReasonRejoining
 	} else if errors.As(err, new(*mysqlctl.RewindRefusal)) {
 		out.Reason = api.ReasonNotRewindable

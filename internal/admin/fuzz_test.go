@@ -15,8 +15,10 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -68,39 +70,39 @@ func (c changedUsers) Change(context.Context, func(*account.Table) ([]account.Ch
 func (c changedSlots) Create(context.Context, slot.Slot) error { return c.add() }
 func (c changedSlots) Drop(context.Context, string) error      { return c.add() }
 
-func (c changedServers) Poll(context.Context) ([]switchover.Listed, error)  { return nil, nil }
-func (c changedServers) Roles(context.Context) ([]switchover.Listed, error) { return nil, nil }
-func (c changedServers) List(context.Context) ([]switchover.Listed, error)  { return nil, nil }
+func (c changedServers) Poll(context.Context) ([]fleet.Listed, error)  { return nil, nil }
+func (c changedServers) Roles(context.Context) ([]fleet.Listed, error) { return nil, nil }
+func (c changedServers) List(context.Context) ([]fleet.Listed, error)  { return nil, nil }
 func (c changedServers) Examine(_ context.Context, s mysqlctl.Server) (mysqlctl.Server, error) {
 	return s, c.add()
 }
 func (c changedServers) Add(context.Context, mysqlctl.Server) error { return c.add() }
 func (c changedServers) Remove(context.Context, string) error       { return c.add() }
-func (c changedServers) Switch() (*switchover.Switch, error)        { return nil, nil }
-func (c changedServers) Start(_ context.Context, s switchover.Switch, _ time.Time) (switchover.Switch, error) {
+func (c changedServers) Switch() (*roster.Switch, error)            { return nil, nil }
+func (c changedServers) Start(_ context.Context, s roster.Switch, _ time.Time) (roster.Switch, error) {
 	return s, c.add()
 }
 func (c changedServers) Accepted() health.Accepted                     { return nil }
 func (c changedServers) Accept(context.Context, health.Findings) error { return c.add() }
 func (c changedServers) Pause(context.Context, time.Duration) error    { return c.add() }
 func (c changedServers) Revoke(context.Context, string) error          { return c.add() }
-func (c changedServers) PlanRebuild(context.Context, string) (switchover.Rebuild, error) {
-	return switchover.Rebuild{}, nil
+func (c changedServers) PlanRebuild(context.Context, string) (rejoin.Rebuild, error) {
+	return rejoin.Rebuild{}, nil
 }
 func (c changedServers) Attach(context.Context, string) error { return c.add() }
-func (c changedServers) Rebuild(context.Context, string, gtid.Set) (switchover.Rebuild, error) {
-	return switchover.Rebuild{}, c.add()
+func (c changedServers) Rebuild(context.Context, string, gtid.Set) (rejoin.Rebuild, error) {
+	return rejoin.Rebuild{}, c.add()
 }
-func (c changedServers) PlanRewind(context.Context, string) (switchover.Rewind, error) {
-	return switchover.Rewind{}, nil
+func (c changedServers) PlanRewind(context.Context, string) (roster.Rewind, error) {
+	return roster.Rewind{}, nil
 }
-func (c changedServers) Rewind(context.Context, string, gtid.Set) (switchover.Rewind, error) {
-	return switchover.Rewind{}, c.add()
+func (c changedServers) Rewind(context.Context, string, gtid.Set) (roster.Rewind, error) {
+	return roster.Rewind{}, c.add()
 }
-func (c changedServers) Rewinds() []switchover.Rewind { return nil }
-func (c changedServers) Saved(uint64) ([]byte, error) { return nil, switchover.ErrNoRewind }
-func (c changedServers) DryRun(context.Context, switchover.Switch) (switchover.Switch, error) {
-	return switchover.Switch{}, c.add()
+func (c changedServers) Rewinds() []roster.Rewind     { return nil }
+func (c changedServers) Saved(uint64) ([]byte, error) { return nil, roster.ErrNoRewind }
+func (c changedServers) DryRun(context.Context, roster.Switch) (roster.Switch, error) {
+	return roster.Switch{}, c.add()
 }
 func (c changedServers) WriteSurplus(_ context.Context, name string, w io.Writer) error {
 	_, err := io.WriteString(w, name)

@@ -7,7 +7,8 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
 )
 
 const (
@@ -26,7 +27,7 @@ type managedServers struct {
 	mu       sync.Mutex
 	at       time.Time
 	asking   bool
-	list     []switchover.Listed
+	list     []fleet.Listed
 	source   string         // see sawSource
 	outdated bool           // list is from before the last change of source
 	closed   bool           // the server stops, so ask starts nothing
@@ -35,7 +36,7 @@ type managedServers struct {
 
 // current returns the managed servers. If they were not seen a moment ago, it asks them again, and
 // waits at most serversWait for that.
-func (m *managedServers) current() []switchover.Listed {
+func (m *managedServers) current() []fleet.Listed {
 	if done := m.ask(); done != nil {
 		select {
 		case <-done:
@@ -45,7 +46,7 @@ func (m *managedServers) current() []switchover.Listed {
 	return m.last()
 }
 
-func (m *managedServers) last() []switchover.Listed {
+func (m *managedServers) last() []fleet.Listed {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.list
@@ -78,7 +79,7 @@ func (m *managedServers) ask() (done chan struct{}) {
 
 // sawSource makes the next ask due if the source has changed, is lost, or is back, or if a switch has
 // made a step. It reports whether the servers were asked since the last such change.
-func (m *managedServers) sawSource(s api.SourceSummary, sw *switchover.Switch) (current bool) {
+func (m *managedServers) sawSource(s api.SourceSummary, sw *roster.Switch) (current bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := fmt.Sprint(s.Address, s.Alive)

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 )
 
 func (s *Server) pauseFailover(ctx context.Context, _ *http.Request, ask api.PauseFailover) (string, error) {
-	if ask.Seconds < 1 || ask.Seconds > switchover.MaxPause.Seconds() {
+	if ask.Seconds < 1 || ask.Seconds > roster.MaxPause.Seconds() {
 		return "", fail(api.CodeBadRequest,
 			"a pause lasts from a second to a week; the setting failover=off has no end")
 	}

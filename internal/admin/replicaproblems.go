@@ -10,7 +10,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/health"
 	"kingbus/internal/replication/server"
 )
@@ -33,7 +33,7 @@ func (p *problems) servers(t api.Topology) {
 
 // source adds the findings with which the source blocks a goal, or casts doubt on its data. It leaves out those
 // about semi-sync: the verdict names them, and a source without semi-sync is no fault.
-func (p *problems) source(l switchover.Listed, t api.Topology) {
+func (p *problems) source(l fleet.Listed, t api.Topology) {
 	if t.Switch != nil && !t.Switch.Ended() {
 		return
 	}
@@ -44,7 +44,7 @@ func (p *problems) source(l switchover.Listed, t api.Topology) {
 }
 
 // troubleOf returns what to repair at a managed server that is not the source.
-func troubleOf(l switchover.Listed, t api.Topology) health.Findings {
+func troubleOf(l fleet.Listed, t api.Topology) health.Findings {
 	if l.Error != "" {
 		f := health.Unreachable(l.Name, l.Error)
 		if t.Switch != nil && t.Switch.Failover && t.Switch.From == l.Name {

@@ -8,23 +8,23 @@ import (
 	"strconv"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 )
 
 // Rewinds removes errant transactions for the API.
 type Rewinds interface {
-	PlanRewind(ctx context.Context, name string) (switchover.Rewind, error)
-	Rewind(ctx context.Context, name string, lose gtid.Set) (switchover.Rewind, error)
-	Rewinds() []switchover.Rewind
+	PlanRewind(ctx context.Context, name string) (roster.Rewind, error)
+	Rewind(ctx context.Context, name string, lose gtid.Set) (roster.Rewind, error)
+	Rewinds() []roster.Rewind
 	Saved(id uint64) ([]byte, error)
 }
 
 func (s *Server) rewindServer(
 	ctx context.Context, r *http.Request, ask api.RewindServer,
-) (switchover.Rewind, string, error) {
+) (roster.Rewind, string, error) {
 	name, what := r.PathValue("name"), ""
-	var rewind switchover.Rewind
+	var rewind roster.Rewind
 	var err error
 	if ask.DryRun {
 		rewind, err = s.cfg.Servers.PlanRewind(ctx, name)
@@ -40,7 +40,7 @@ func (s *Server) rewindServer(
 	return rewind, what, err
 }
 
-func (s *Server) rewinds(*http.Request) ([]switchover.Rewind, error) {
+func (s *Server) rewinds(*http.Request) ([]roster.Rewind, error) {
 	return s.cfg.Servers.Rewinds(), nil
 }
 

@@ -23,7 +23,7 @@ import (
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/budget"
 	"kingbus/internal/base/logging"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/routing"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/settings/config"
@@ -59,8 +59,8 @@ type Config struct {
 	Undo       Undoer   // optional
 	// Memory counts the buffers of the requests for transactions. It may be nil.
 	Memory *budget.Budget
-	// Emergency is switchover.Emergency.Begin. Optional.
-	Emergency func(context.Context, switchover.EmergencyRequest) (switchover.EmergencyRecord, error)
+	// Emergency is routing.Emergency.Begin. Optional.
+	Emergency func(context.Context, routing.EmergencyRequest) (routing.EmergencyRecord, error)
 	// Primary returns host:port of the server that accepts writes, or "" if there is none.
 	Primary   func() string
 	Dumps     Dumps
@@ -126,7 +126,7 @@ type Server struct {
 		sync.Mutex
 		at       time.Time
 		replicas map[string]bool   // by address of the server
-		stale    map[string]string // switchover.Listed.Stale, by address
+		stale    map[string]string // fleet.Listed.Stale, by address
 	}
 }
 

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
@@ -20,23 +22,23 @@ import (
 // Servers manages the MySQL servers for the API.
 type Servers interface {
 	Rewinds
-	List(ctx context.Context) ([]switchover.Listed, error)
-	Poll(ctx context.Context) ([]switchover.Listed, error)
-	Roles(ctx context.Context) ([]switchover.Listed, error)
+	List(ctx context.Context) ([]fleet.Listed, error)
+	Poll(ctx context.Context) ([]fleet.Listed, error)
+	Roles(ctx context.Context) ([]fleet.Listed, error)
 	Pause(ctx context.Context, length time.Duration) error
 	Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Server, error)
 	Add(ctx context.Context, s mysqlctl.Server) error
 	Remove(ctx context.Context, name string) error
-	Switch() (*switchover.Switch, error)
-	Start(ctx context.Context, want switchover.Switch, now time.Time) (switchover.Switch, error)
+	Switch() (*roster.Switch, error)
+	Start(ctx context.Context, want roster.Switch, now time.Time) (roster.Switch, error)
 	Attach(ctx context.Context, name string) error
-	Rebuild(ctx context.Context, name string, lose gtid.Set) (switchover.Rebuild, error)
-	PlanRebuild(ctx context.Context, name string) (switchover.Rebuild, error)
+	Rebuild(ctx context.Context, name string, lose gtid.Set) (rejoin.Rebuild, error)
+	PlanRebuild(ctx context.Context, name string) (rejoin.Rebuild, error)
 	Accepted() health.Accepted
 	Accept(ctx context.Context, findings health.Findings) error
 	Revoke(ctx context.Context, id string) error
 	WriteSurplus(ctx context.Context, name string, w io.Writer) error
-	DryRun(ctx context.Context, want switchover.Switch) (switchover.Switch, error)
+	DryRun(ctx context.Context, want roster.Switch) (roster.Switch, error)
 	Warnings(ctx context.Context, name string) []string
 }
 
@@ -97,7 +99,7 @@ const (
 	warningsTime = 3 * time.Second
 )
 
-func (s *Server) servers(r *http.Request) ([]switchover.Listed, error) {
+func (s *Server) servers(r *http.Request) ([]fleet.Listed, error) {
 	return s.cfg.Servers.List(r.Context())
 }
 
@@ -114,21 +116,21 @@ func (s *Server) addServer(ctx context.Context, _ *http.Request, server mysqlctl
 
 func (s *Server) rebuildServer(
 	ctx context.Context, r *http.Request, ask api.RebuildServer,
-) (switchover.Rebuild, string, error) {
+) (rejoin.Rebuild, string, error) {
 	name := r.PathValue("name")
 	far, err := s.cfg.Servers.Rebuild(ctx, name, ask.Lose)
 	return far, fmt.Sprintf("rebuild the server %s from %q, done: %v", name, far.From, far.Done), err
 }
 
-func (s *Server) planRebuild(r *http.Request) (switchover.Rebuild, error) {
+func (s *Server) planRebuild(r *http.Request) (rejoin.Rebuild, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
 	plan, err := s.cfg.Servers.PlanRebuild(ctx, r.PathValue("name"))
-	if err != nil && !errors.Is(err, switchover.ErrNoServer) {
+	if err != nil && !errors.Is(err, roster.ErrNoServer) {
 		err = &failure{code: api.CodeConflict, err: err}
 	}
 	if err != nil {
-		return switchover.Rebuild{}, err
+		return rejoin.Rebuild{}, err
 	}
 	return plan, nil
 }
@@ -141,37 +143,37 @@ func (s *Server) surplus(r *http.Request) (download, error) {
 	}}, nil
 }
 
-func (s *Server) lastSwitch(*http.Request) (switchover.Switch, error) {
+func (s *Server) lastSwitch(*http.Request) (roster.Switch, error) {
 	sw, err := s.cfg.Servers.Switch()
 	if err == nil && sw == nil {
 		err = fail(api.CodeNotFound, "the source was never switched")
 	}
 	if err != nil {
-		return switchover.Switch{}, err
+		return roster.Switch{}, err
 	}
 	return *sw, nil
 }
 
 func (s *Server) switchSource(
 	ctx context.Context, _ *http.Request, ask api.SwitchSource,
-) (switchover.Switch, string, error) {
+) (roster.Switch, string, error) {
 	limit := time.Duration(ask.Seconds * float64(time.Second))
 	if limit == 0 {
 		limit = defaultSwitch
 	}
 	if ask.To == "" && !ask.Failover || limit < 0 || limit > maxSwitch {
-		return switchover.Switch{}, "", fail(api.CodeBadRequest,
+		return roster.Switch{}, "", fail(api.CodeBadRequest,
 			"the request names no server, or its time limit is negative or more than an hour")
 	}
 	if ask.Force && (!ask.Failover || ask.Promoted) {
-		return switchover.Switch{}, "", fail(api.CodeBadRequest, "force is only for a failover")
+		return roster.Switch{}, "", fail(api.CodeBadRequest, "force is only for a failover")
 	}
-	want := switchover.Switch{
+	want := roster.Switch{
 		To: ask.To, Failover: ask.Failover, Promoted: ask.Promoted, LockOut: ask.LockOut, Older: ask.Older,
 		Force: ask.Force, Despite: ask.Despite, Seconds: limit.Seconds(),
 	}
 	if err := want.CheckDespite(); err != nil {
-		return switchover.Switch{}, "", &failure{code: api.CodeBadRequest, err: err}
+		return roster.Switch{}, "", &failure{code: api.CodeBadRequest, err: err}
 	}
 	var warnings []string
 	if v := s.snapshot().Source.Verdict; ask.Failover && v != nil && v.Loss.Code != verdict.LossNothing {
@@ -180,7 +182,7 @@ func (s *Server) switchSource(
 	if ask.DryRun {
 		sw, err := s.cfg.Servers.DryRun(ctx, want)
 		if err != nil {
-			return switchover.Switch{}, "", &failure{code: api.CodeConflict, err: err}
+			return roster.Switch{}, "", &failure{code: api.CodeConflict, err: err}
 		}
 		sw.Warnings = append(sw.Warnings, warnings...)
 		sw.Error = strings.Join(sw.Warnings, "; ")

@@ -9,7 +9,10 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/switchover"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/storage/stream"
@@ -18,13 +21,13 @@ import (
 
 // newServers returns a manager of servers that keeps its settings in memory.
 func newServers() Servers {
-	f := switchover.NewFleet(&idleStream{}, nil, mysqlctl.Network(nil).Through(nil))
+	f := fleet.New(&idleStream{}, nil, mysqlctl.Network(nil).Through(nil))
 	return struct {
-		*switchover.Store
-		*switchover.Fleet
-		*switchover.Rejoiner
+		*roster.Store
+		*fleet.Fleet
+		*rejoin.Rejoiner
 		*switchover.Commands
-	}{f.Store, f, switchover.NewRejoiner(f, nil), switchover.NewCommands(f)}
+	}{f.Store, f, rejoin.NewRejoiner(f, nil), switchover.NewCommands(f)}
 }
 
 // idleStream is a stream with settings and without a binlog.
@@ -79,13 +82,13 @@ func TestServers(t *testing.T) {
 // silentSource has a source that does not answer, and a replica.
 type silentSource struct{ Servers }
 
-func (silentSource) Roles(ctx context.Context) ([]switchover.Listed, error) {
-	replica := switchover.Listed{Server: mysqlctl.Server{Host: "db2", Port: 3306}}
+func (silentSource) Roles(ctx context.Context) ([]fleet.Listed, error) {
+	replica := fleet.Listed{Server: mysqlctl.Server{Host: "db2", Port: 3306}}
 	if ctx.Err() == nil {
 		replica.State = &mysqlctl.State{Replicating: true}
 	}
 	<-ctx.Done()
-	return []switchover.Listed{{Server: mysqlctl.Server{Host: "db1", Port: 3306}}, replica}, nil
+	return []fleet.Listed{{Server: mysqlctl.Server{Host: "db1", Port: 3306}}, replica}, nil
 }
 
 // TestReplicaWithoutSource checks a replica while the source does not answer. A load balancer that has

@@ -7,7 +7,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
 	"kingbus/internal/admin/observe"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/replication/semisync"
@@ -55,7 +55,7 @@ func judge(st *api.Status, events []journal.Event) {
 
 // judgeServers sets the verdicts again, with what the managed servers have just said. The leader checks its
 // candidate less often.
-func (s *Server) judgeServers(st *api.Status, servers []switchover.Listed) {
+func (s *Server) judgeServers(st *api.Status, servers []fleet.Listed) {
 	for _, l := range servers {
 		replicates := l.State != nil && l.State.Replicating
 		if f := st.Source.Facts; f != nil && f.Linked && f.Candidate == l.Name && !replicates {

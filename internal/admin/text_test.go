@@ -5,7 +5,8 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
 )
 
 // TestMetricsHaveNoControls: a replica chooses its names, and people read /metrics in a terminal.
@@ -23,10 +24,10 @@ func TestMetricsHaveNoControls(t *testing.T) {
 // TestNextStepIsQuoted: people paste the next step into a shell.
 func TestNextStepIsQuoted(t *testing.T) {
 	for name, want := range map[string]string{"db2": "db2", "db$2;x": "'db$2;x'"} {
-		var l switchover.Listed
+		var l fleet.Listed
 		l.Name, l.Error = name, "refused"
 		var p problems
-		p.servers(api.Topology{Servers: []switchover.Listed{l}, Switch: &switchover.Switch{Failover: true, From: name}})
+		p.servers(api.Topology{Servers: []fleet.Listed{l}, Switch: &roster.Switch{Failover: true, From: name}})
 		if len(p) != 1 || !strings.HasSuffix(p[0].Next, "run `kingbus server rejoin "+want+"`") {
 			t.Errorf("%s: %+v", name, p)
 		}

@@ -10,8 +10,8 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/replication/meter"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/replication/server"
@@ -67,7 +67,7 @@ func NewReport(node string, now time.Time, replicas []api.Replica, refused []ser
 }
 
 // topology returns the topology. servers are the managed servers as they were last seen.
-func (s *Server) topology(servers []switchover.Listed) api.Topology {
+func (s *Server) topology(servers []fleet.Listed) api.Topology {
 	st := s.snapshot()
 	t := api.Topology{
 		Now: st.Now, Node: st.Cluster.Name, Leader: st.Cluster.Leader, Nodes: st.Cluster.Members,
@@ -108,7 +108,7 @@ func (s *Server) topology(servers []switchover.Listed) api.Topology {
 }
 
 // serverOf returns the name of the managed server that a client is, or "". A MariaDB has no uuid.
-func serverOf(servers []switchover.Listed, uuid string, serverID uint32) string {
+func serverOf(servers []fleet.Listed, uuid string, serverID uint32) string {
 	uuid = mysqlctl.UUIDOf(stream.Source{UUID: uuid, ServerID: serverID})
 	for _, l := range servers {
 		if uuid != "" && strings.EqualFold(l.UUID, uuid) {

@@ -8,25 +8,25 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
 )
 
 // listed has managed servers without MySQL. They do not answer after the end of a request.
 type listed struct {
 	Servers
-	list []switchover.Listed
+	list []fleet.Listed
 }
 
-func (l listed) Poll(ctx context.Context) ([]switchover.Listed, error) {
+func (l listed) Poll(ctx context.Context) ([]fleet.Listed, error) {
 	if ctx.Err() != nil {
-		return []switchover.Listed{{Server: mysqlctl.Server{Name: "db2"}, Error: ctx.Err().Error()}}, nil
+		return []fleet.Listed{{Server: mysqlctl.Server{Name: "db2"}, Error: ctx.Err().Error()}}, nil
 	}
 	return l.list, nil
 }
 
 func twoServers() listed {
-	return listed{newServers(), []switchover.Listed{
+	return listed{newServers(), []fleet.Listed{
 		{Server: mysqlctl.Server{Name: "db1", Host: "db", Port: 3306}, Source: true},
 		{Server: mysqlctl.Server{Name: "db2", Host: "other", Port: 3306, UUID: "two"}},
 	}}

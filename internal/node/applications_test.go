@@ -3,8 +3,8 @@ package node
 import (
 	"testing"
 
+	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/raftlog/vfs"
 )
@@ -14,7 +14,7 @@ func TestUncheckedPort(t *testing.T) {
 	var n Node
 	n.addresses = meta.NewSection[*mysqlctl.Node](&n.reports, "address")
 	n.applications.section = meta.NewSection[forwardedReport](&n.reports, "forwarded")
-	n.monitor = switchover.NewMonitor(switchover.MonitorConfig{
+	n.monitor = detect.NewMonitor(detect.MonitorConfig{
 		Reports: &n.reports, Attempt: &n.attempt, FS: vfs.OS{}, Dir: t.TempDir(),
 	})
 	const address = `"address":{"host":"k2","port":3307}`

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"kingbus/internal/admin/check"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/instance"
@@ -112,7 +112,7 @@ func (n *Node) inspectUnmanaged(ctx context.Context, f *following) (check.Server
 		replicas = append(replicas, t)
 	}
 	like := health.Case{Pinned: host{n}.Link().Pinned, Accepted: n.roster.Accepted(), Following: true}
-	like.Nodes = switchover.NodeAddresses(n.replicaNodes(""), f.source.Host)
+	like.Nodes = fleet.NodeAddresses(n.replicaNodes(""), f.source.Host)
 	return check.Inspect(ctx, src, replicas, like), err
 }
 

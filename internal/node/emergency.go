@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/routing"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/raftlog/vfs"
 )
@@ -19,7 +19,7 @@ func (n *Node) emergencyFile() string { return filepath.Join(n.cfg.DataDir, "eme
 // startEmergency continues an emergency, and prepares for the next one.
 func (n *Node) startEmergency() error {
 	group := n.stream.Cluster()
-	cfg := switchover.EmergencyConfig{
+	cfg := routing.EmergencyConfig{
 		Majority: func() bool { return group.Leader() != 0 || group.HearsMajority() },
 		Login:    n.loginToSource, Save: n.saveEmergency, Log: n.log.With("part", "primary"),
 	}
@@ -36,7 +36,7 @@ func (n *Node) startEmergency() error {
 	return nil
 }
 
-func (n *Node) saveEmergency(r *switchover.EmergencyRecord) error {
+func (n *Node) saveEmergency(r *routing.EmergencyRecord) error {
 	if r != nil {
 		return vfs.WriteFile(vfs.OS{}, n.emergencyFile(), meta.Encode(r))
 	}

@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/observe"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
@@ -106,7 +106,7 @@ func (s recordedServers) Attach(ctx context.Context, name string) error {
 	return s.n.note(ctx, s.Servers.Attach(ctx, name), journal.ServerRejoined, "%s became a replica of kingbus", name)
 }
 
-func (s recordedServers) Rebuild(ctx context.Context, name string, lose gtid.Set) (switchover.Rebuild, error) {
+func (s recordedServers) Rebuild(ctx context.Context, name string, lose gtid.Set) (rejoin.Rebuild, error) {
 	far, err := s.Servers.Rebuild(ctx, name, lose)
 	if !far.Done {
 		return far, err

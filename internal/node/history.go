@@ -13,8 +13,9 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
@@ -138,7 +139,7 @@ func (n *Node) followingNow(ctx context.Context) (*following, error) {
 		return nil, meta.TooEarly("a new history", formats.Histories, format)
 	}
 	if last, err := n.roster.Switch(); err != nil || last != nil && !last.Ended() {
-		return nil, cmp.Or(err, switchover.ErrBusy)
+		return nil, cmp.Or(err, roster.ErrBusy)
 	}
 	setting, _, err := n.follow.Setting()
 	f := &following{setting: setting, source: n.sourceOf(setting)}
@@ -167,9 +168,9 @@ func (n *Node) effects(ctx context.Context, list history.List, address string) (
 }
 
 // readerEffects returns what the last history of a list does to the clients that are not managed servers.
-func readerEffects(list history.List, servers []switchover.Listed, readers []api.Reader) (out []history.Effect) {
+func readerEffects(list history.List, servers []fleet.Listed, readers []api.Reader) (out []history.Effect) {
 	for _, r := range readers {
-		if !slices.ContainsFunc(servers, func(s switchover.Listed) bool { return isServer(r, s) }) {
+		if !slices.ContainsFunc(servers, func(s fleet.Listed) bool { return isServer(r, s) }) {
 			out = append(out, list.ForPosition("replica", r.Name, r.Sent))
 		}
 	}
@@ -177,7 +178,7 @@ func readerEffects(list history.List, servers []switchover.Listed, readers []api
 }
 
 // isServer reports whether a client is a managed server.
-func isServer(r api.Reader, s switchover.Listed) bool {
+func isServer(r api.Reader, s fleet.Listed) bool {
 	uuid := s.UUID
 	if s.State != nil {
 		uuid = s.State.UUID
@@ -187,7 +188,7 @@ func isServer(r api.Reader, s switchover.Listed) bool {
 
 // serverEffect returns what the last history of a list does to a managed server that is not its source.
 // A connected server will also apply what it was sent.
-func serverEffect(list history.List, s switchover.Listed, readers []api.Reader) history.Effect {
+func serverEffect(list history.List, s fleet.Listed, readers []api.Reader) history.Effect {
 	e := history.Effect{Kind: "server", Name: s.Name}
 	if s.State != nil {
 		e = list.ForServer(s.Name, s.State.Executed)
@@ -210,7 +211,7 @@ func serverEffect(list history.List, s switchover.Listed, readers []api.Reader) 
 // serverEffects returns what the last history of a list does to the managed servers. address is that of its
 // source.
 func serverEffects(
-	list history.List, servers []switchover.Listed, readers []api.Reader, address string,
+	list history.List, servers []fleet.Listed, readers []api.Reader, address string,
 ) (out []history.Effect) {
 	next, managed := list.Get(list.Current()).Server, false
 	for _, s := range servers {

@@ -6,15 +6,15 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/storage/history"
 )
 
 // TestServerEffects: the plan names what the operator must do before a rebuild or a failover can work.
 func TestServerEffects(t *testing.T) {
-	servers := []switchover.Listed{{
+	servers := []fleet.Listed{{
 		Server: mysqlctl.Server{Name: "db1", Host: "db1", Port: 3306, UUID: "old"},
 		State:  &mysqlctl.State{UUID: "new"},
 	}}
@@ -35,14 +35,14 @@ func TestServerEffects(t *testing.T) {
 func TestManagedReplicaOnce(t *testing.T) {
 	at := func(pos uint64) binlog.Position { return binlog.Position{File: "binlog.000001", Pos: pos} }
 	list := history.List{{Number: 2, Server: "new", Fork: at(500), End: at(900)}}
-	server := func(name, uuid string, answers bool) switchover.Listed {
-		s := switchover.Listed{Server: mysqlctl.Server{Name: name, Host: name, UUID: uuid}}
+	server := func(name, uuid string, answers bool) fleet.Listed {
+		s := fleet.Listed{Server: mysqlctl.Server{Name: name, Host: name, UUID: uuid}}
 		if answers {
 			s.State = &mysqlctl.State{UUID: uuid, ReadOnly: true}
 		}
 		return s
 	}
-	servers := []switchover.Listed{
+	servers := []fleet.Listed{
 		server("source", "new", true), server("mysql", "aa", true), server("maria", history.MariaServer(3), true),
 		server("ahead", "bb", true), server("silent", "cc", false),
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/check"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 )
 
 // hookTime limits how long the program of --switch-hook may run.
@@ -20,7 +20,7 @@ var errSlowHook = fmt.Errorf("killed at its time limit of %v; let it do slow wor
 
 // runHook runs the program of --switch-hook. The program gets the environment without kingbus's own
 // secrets, because a script may log its environment.
-func (n *Node) runHook(ctx context.Context, event string, s switchover.Switch) error {
+func (n *Node) runHook(ctx context.Context, event string, s roster.Switch) error {
 	if n.cfg.Source.SwitchHook == "" {
 		return nil
 	}

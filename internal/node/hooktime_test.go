@@ -6,7 +6,8 @@ import (
 	"regexp"
 	"testing"
 
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/config"
 	"kingbus/test/kit/need"
 )
@@ -20,7 +21,7 @@ func TestSlowHook(t *testing.T) {
 	}
 	n := &Node{cfg: &config.Config{}}
 	n.cfg.Source.SwitchHook = hook
-	err := n.runHook(t.Context(), switchover.EventBefore, switchover.Switch{From: "db1", To: "r1"})
+	err := n.runHook(t.Context(), fleet.EventBefore, roster.Switch{From: "db1", To: "r1"})
 	if err == nil || !regexp.MustCompile(`\b10 ?s\b`).MatchString(err.Error()) {
 		t.Errorf("the error does not name the limit of %v: %v", hookTime, err)
 	}

@@ -13,7 +13,7 @@ import (
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
@@ -150,7 +150,7 @@ func (r *rehearsal) round(ctx context.Context) {
 	}
 	// The fence of a switchover waits until the old source has no new clients.
 	sw, _ := r.n.roster.Switch() // the runner logs the error
-	switching := sw != nil && sw.Fenced() && sw.Step != switchover.StepUndo
+	switching := sw != nil && sw.Fenced() && sw.Step != roster.StepUndo
 	trials := r.plan(ctx)
 	var group sync.WaitGroup
 	for _, t := range trials {

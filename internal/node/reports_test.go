@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/replication/meter"
@@ -39,7 +39,7 @@ func TestReportsOfEarlierReleases(t *testing.T) {
 		relay[*mysqlctl.Node](&in, &out, "address")
 		relay[*linkReport](&in, &out, "link")
 		relay[map[string]slot.Report](&in, &out, "slots")
-		relay[*switchover.ReachReport](&in, &out, "reach")
+		relay[*detect.ReachReport](&in, &out, "reach")
 		relay[*archiveReport](&in, &out, "archive")
 		relay[*bool](&in, &out, "console")
 		relay[*admin.NodeReport](&in, &out, "clients")

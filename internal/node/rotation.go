@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/password"
@@ -89,7 +89,7 @@ func (c credentials) AdvanceRotation(ctx context.Context, q password.RotationSta
 func (c credentials) loginsWith(
 	ctx context.Context, now meta.Settings, q password.RotationStage,
 ) (map[string]json.RawMessage, error) {
-	values, err := switchover.WithPassword(switchover.Read(now), q.Servers, q.Password)
+	values, err := roster.WithPassword(roster.Read(now), q.Servers, q.Password)
 	if err != nil {
 		return nil, err
 	}

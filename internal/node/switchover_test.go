@@ -10,7 +10,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/config"
 	"kingbus/test/kit/wait"
@@ -27,7 +28,7 @@ func TestHookLeavesProcess(t *testing.T) {
 	n := &Node{cfg: &config.Config{}}
 	n.cfg.Source.SwitchHook = hook
 	done := make(chan error, 1)
-	go func() { done <- n.runHook(t.Context(), switchover.EventBefore, switchover.Switch{}) }()
+	go func() { done <- n.runHook(t.Context(), fleet.EventBefore, roster.Switch{}) }()
 	defer func() {
 		b, err := os.ReadFile(left)
 		if err != nil {
@@ -72,7 +73,7 @@ func TestHookEnvironment(t *testing.T) {
 	}
 	n := &Node{cfg: &config.Config{}}
 	n.cfg.Source.SwitchHook = hook
-	if err := n.runHook(t.Context(), switchover.EventAfter, switchover.Switch{Failover: true}); err != nil {
+	if err := n.runHook(t.Context(), fleet.EventAfter, roster.Switch{Failover: true}); err != nil {
 		t.Fatal(err)
 	}
 	b, err := os.ReadFile(seen)

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"strings"
 
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
 )
@@ -23,7 +23,7 @@ func ReplaceSource(old map[string]json.RawMessage, host string, port uint16) (ma
 	source.Host, source.Port, source.Stopped, source.Until = host, port, true, ""
 	values := map[string]json.RawMessage{}
 	maps.Copy(values, old)
-	switchover.ForgetServers(values)
+	roster.ForgetServers(values)
 	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
 		return key == follow.PinnedKey || strings.HasPrefix(key, follow.KeysPrefix)
 	})

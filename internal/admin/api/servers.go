@@ -3,8 +3,10 @@ package api
 import (
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/recovery/restore"
@@ -13,25 +15,25 @@ import (
 
 // The operations on MySQL servers.
 var (
-	OpListServers = read[[]switchover.Listed]("GET /api/v1/servers", "listServers", MayLook,
+	OpListServers = read[[]fleet.Listed]("GET /api/v1/servers", "listServers", MayLook,
 		"The managed MySQL servers, and their present state")
 	OpAddServer = change[mysqlctl.Server]("POST /api/v1/servers", "addServer", MayChange,
 		"Add a MySQL server to the managed servers",
 		takes("a server"))
 	OpRejoinServer = action("POST /api/v1/servers/{name}/rejoin", "rejoinServer", MayChange,
 		"Make a managed server a replica of kingbus")
-	OpPlanRebuild = read[switchover.Rebuild]("GET /api/v1/servers/{name}/rebuild", "planRebuild", MayLook,
+	OpPlanRebuild = read[rejoin.Rebuild]("GET /api/v1/servers/{name}/rebuild", "planRebuild", MayLook,
 		"The donor and the warnings of a rebuild, or why it would be refused")
-	OpRebuildServer = exchange[RebuildServer, switchover.Rebuild](
+	OpRebuildServer = exchange[RebuildServer, rejoin.Rebuild](
 		"POST /api/v1/servers/{name}/rebuild", "rebuildServer", MayChange,
 		"Replace all data of a managed server by a copy of another one (CLONE), and make it a replica of kingbus. "+
 			"Repeat the request until the response says that it is done",
 		takes("the transactions that may get lost"))
-	OpRewindServer = exchange[RewindServer, switchover.Rewind](
+	OpRewindServer = exchange[RewindServer, roster.Rewind](
 		"POST /api/v1/servers/{name}/rewind", "rewindServer", MayChange,
 		"Plan or begin the removal of a managed server's errant transactions. The leader then makes it a replica",
 		takes("a rewind"), lasts(RewindTime))
-	OpListRewinds = read[[]switchover.Rewind]("GET /api/v1/rewinds", "listRewinds", MayLook,
+	OpListRewinds = read[[]roster.Rewind]("GET /api/v1/rewinds", "listRewinds", MayLook,
 		"The last rewinds, oldest first")
 	OpDownloadRewoundTransactions = file("GET /api/v1/rewinds/{id}/binlog", "downloadRewoundTransactions",
 		"The transactions that a rewind has removed, as a binlog file")
@@ -99,19 +101,19 @@ const RewindTime = 2 * time.Minute
 // RewindStatus describes the rewinds of the cluster.
 type RewindStatus struct {
 	// Last is the newest rewind. Its id is the number of all rewinds.
-	Last switchover.Rewind `json:"last"`
+	Last roster.Rewind `json:"last"`
 	// Unfinished are the rewinds of managed servers that are in progress, or have failed.
-	Unfinished []switchover.Rewind `json:"unfinished,omitempty"`
+	Unfinished []roster.Rewind `json:"unfinished,omitempty"`
 }
 
 // RewindStatusOf returns the status for a list of rewinds, or nil if it is empty.
-func RewindStatusOf(list []switchover.Rewind) *RewindStatus {
+func RewindStatusOf(list []roster.Rewind) *RewindStatus {
 	if len(list) == 0 {
 		return nil
 	}
 	out := &RewindStatus{Last: list[len(list)-1]}
 	for _, w := range list {
-		if w.Step != switchover.RewindDone && w.Step != switchover.RewindRebuilt && !w.Unmanaged {
+		if w.Step != roster.RewindDone && w.Step != roster.RewindRebuilt && !w.Unmanaged {
 			out.Unfinished = append(out.Unfinished, w)
 		}
 	}

@@ -2,7 +2,8 @@ package api
 
 import (
 	"kingbus/internal/admin/check"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/failover/routing"
 	"kingbus/internal/health"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/storage/history"
@@ -27,7 +28,7 @@ var (
 		"Follow a source that does not continue the binlog, in a new history (START NEW HISTORY). The response has "+
 			"one line with the plan or the error",
 		takes("a request for a new history"), optionalBody)
-	OpBeginEmergency = exchange[switchover.EmergencyRequest, switchover.EmergencyRecord](
+	OpBeginEmergency = exchange[routing.EmergencyRequest, routing.EmergencyRecord](
 		"POST /api/v1/source/emergency", "beginEmergency", MayChange,
 		"Without a majority: turn semi-sync off at the source, and let this node lead applications to it",
 		takes("a request for an emergency"))
@@ -35,9 +36,9 @@ var (
 
 // The operations for switchovers, failovers and findings.
 var (
-	OpGetSwitchover = read[switchover.Switch]("GET /api/v1/source/switch", "getSwitchover", MayLook,
+	OpGetSwitchover = read[roster.Switch]("GET /api/v1/source/switch", "getSwitchover", MayLook,
 		"The current or last switchover or failover")
-	OpStartSwitchover = exchange[SwitchSource, switchover.Switch](
+	OpStartSwitchover = exchange[SwitchSource, roster.Switch](
 		"POST /api/v1/source/switch", "startSwitchover", MayChange,
 		"Start a switchover that makes a managed server the source",
 		takes("a switch of the source"))

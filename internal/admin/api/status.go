@@ -6,8 +6,8 @@ import (
 
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/budget"
+	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/primaryproxy"
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/binlog"
@@ -115,7 +115,7 @@ type Source struct {
 	source.Progress
 	meter.Counts
 	// Moved is set if this leader took over from a node that could not reach the source.
-	Moved *switchover.Move `json:"moved,omitempty"`
+	Moved *detect.Move `json:"moved,omitempty"`
 	// Verdict says whether commits are protected, and whether kingbus would fail over. It is missing if no
 	// source is configured.
 	Verdict *verdict.Verdict `json:"verdict,omitempty"`

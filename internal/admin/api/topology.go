@@ -6,7 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/binlog"
@@ -37,12 +38,12 @@ type Topology struct {
 	// Readers are the clients of all nodes.
 	Readers []Reader `json:"readers"`
 	// Servers are the managed MySQL servers. Their state is some seconds old.
-	Servers []switchover.Listed `json:"servers,omitempty"`
+	Servers []fleet.Listed `json:"servers,omitempty"`
 	// Switch is the current or last switchover or failover.
-	Switch  *switchover.Switch `json:"switch,omitempty"`
-	Slots   []slot.Status      `json:"slots,omitempty"`
-	Archive *upload.Status     `json:"archive,omitempty"`
-	End     binlog.Position    `json:"end"`
+	Switch  *roster.Switch  `json:"switch,omitempty"`
+	Slots   []slot.Status   `json:"slots,omitempty"`
+	Archive *upload.Status  `json:"archive,omitempty"`
+	End     binlog.Position `json:"end"`
 	// Executed has the transactions that the node has.
 	Executed gtid.Set `json:"gtid_executed"`
 	// Problems has what is wrong, with the next step.

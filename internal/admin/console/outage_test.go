@@ -8,7 +8,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/instance"
@@ -22,12 +22,12 @@ import (
 type scene struct {
 	listed
 	st      api.Status
-	sw      *switchover.Switch
+	sw      *roster.Switch
 	events  []journal.Event
 	reports map[string]admin.NodeReport
 }
 
-func (s *scene) Switch() (*switchover.Switch, error) { return s.sw, nil }
+func (s *scene) Switch() (*roster.Switch, error) { return s.sw, nil }
 
 func newScene() *scene {
 	s := &scene{listed: twoServers(), st: sample()}
@@ -122,7 +122,7 @@ func TestDuringFailover(t *testing.T) {
 	s.unlink(api.SourceStopped)
 	f := s.st.Source.Facts
 	f.Stopped, f.Switching, f.Promoting = true, true, true
-	s.sw = &switchover.Switch{Failover: true, To: "db2", Step: switchover.StepFollow}
+	s.sw = &roster.Switch{Failover: true, To: "db2", Step: roster.StepFollow}
 	s.check(t, bad, "kingbus ends the switch by itself", "step: follow", "-source start", "-source failover")
 }
 

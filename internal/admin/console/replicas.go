@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/settings/config"
 )
@@ -39,7 +39,7 @@ func (t topology) replicaBoxes(nodes []box) (out []box, total int) {
 }
 
 // serverBox returns the one box of a managed server. session is nil if no node has reported it.
-func (t topology) serverBox(l switchover.Listed, session *api.Reader) box {
+func (t topology) serverBox(l fleet.Listed, session *api.Reader) box {
 	b := t.box("server", l.Name, "")
 	b.Facts = []string{l.Address()}
 	if l.Priority != "" {
@@ -87,7 +87,7 @@ func (t topology) withoutSession() string {
 }
 
 // applyLag returns how far the data of a server that answers is behind.
-func applyLag(l switchover.Listed) string {
+func applyLag(l fleet.Listed) string {
 	if t := l.State.Threads; t != nil && t.LagSeconds != nil && l.State.Replicating {
 		return "apply lag " + span(float64(*t.LagSeconds))
 	}
@@ -98,7 +98,7 @@ func applyLag(l switchover.Listed) string {
 }
 
 // judgeServer sets the state and the commands of a managed server that answers.
-func (t topology) judgeServer(b *box, l switchover.Listed) {
+func (t topology) judgeServer(b *box, l fleet.Listed) {
 	rejoin := []action{t.action("Make it a replica again", "server", "rejoin", l.Name)}
 	idle := l.State != nil && !l.State.Replicating
 	dry := t.action("Check a switch", "source", "switch", l.Name, "--dry-run")

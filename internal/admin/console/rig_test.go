@@ -15,8 +15,9 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/replication/meter"
@@ -171,15 +172,15 @@ func (noBinlog) SeekPosition(string, uint64) (catalogue.Reader, error) { return 
 // listed has managed servers without MySQL.
 type listed struct {
 	admin.Servers
-	list []switchover.Listed
+	list []fleet.Listed
 }
 
-func (l listed) Poll(ctx context.Context) ([]switchover.Listed, error) { return l.List(ctx) }
-func (l listed) List(context.Context) ([]switchover.Listed, error)     { return l.list, nil }
-func (listed) Switch() (*switchover.Switch, error)                     { return nil, nil }
+func (l listed) Poll(ctx context.Context) ([]fleet.Listed, error) { return l.List(ctx) }
+func (l listed) List(context.Context) ([]fleet.Listed, error)     { return l.list, nil }
+func (listed) Switch() (*roster.Switch, error)                    { return nil, nil }
 
 func twoServers() listed {
-	return listed{list: []switchover.Listed{
+	return listed{list: []fleet.Listed{
 		{Server: mysqlctl.Server{Name: "db1", Host: "db", Port: 3306}, Source: true},
 		{Server: mysqlctl.Server{Name: "db2", Host: "other", Port: 3306, UUID: "two"}},
 	}}

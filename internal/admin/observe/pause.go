@@ -3,16 +3,16 @@ package observe
 import (
 	"encoding/json"
 
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
 )
 
 // pauseEvents returns the event for the beginning or the end of a pause of automatic failover.
 func pauseEvents(before meta.Settings, values map[string]json.RawMessage) []journal.Event {
-	value, changes := values[switchover.PauseKey]
-	was, _ := switchover.ReadPause(before.Values[switchover.PauseKey])
-	switch is, left := switchover.ReadPause(value); {
+	value, changes := values[roster.PauseKey]
+	was, _ := roster.ReadPause(before.Values[roster.PauseKey])
+	switch is, left := roster.ReadPause(value); {
 	case !changes || is == was:
 		return nil
 	case is == "":

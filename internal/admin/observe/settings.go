@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"kingbus/internal/base/formats"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/stream"
@@ -68,11 +68,11 @@ func Change(
 	if value, changes := values[switchKey]; changes {
 		now := switchOf(value)
 		now.Force = values[forcedKey] != nil
-		now.ReadTerms(values[switchover.TermsKey])
+		now.ReadTerms(values[roster.TermsKey])
 		events = switchEvents(last, now, source)
 	}
 	events = append(events, pauseEvents(before, values)...)
-	events = append(events, switchover.RejoinEvents(before, values)...)
+	events = append(events, roster.RejoinEvents(before, values)...)
 	if list := stream.ParseImports(values[stream.ImportsKey]); len(list) > 0 {
 		events = append(events, journal.Event{
 			Kind:  journal.GTIDsImported,

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kingbus/internal/base/formats"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
@@ -99,11 +99,11 @@ func TestManySettings(t *testing.T) {
 
 // TestSwitch: the beginning and the result of a switch are events, but not its steps.
 func TestSwitch(t *testing.T) {
-	type sw = switchover.Switch
-	auto := func(step switchover.Step, err string) sw {
+	type sw = roster.Switch
+	auto := func(step roster.Step, err string) sw {
 		return sw{ID: 1, Failover: true, Automatic: true, From: "a", To: "b", Step: step, Error: err}
 	}
-	planned := func(step switchover.Step, err string) sw {
+	planned := func(step roster.Step, err string) sw {
 		return sw{ID: 2, From: "b", To: "a", Step: step, Error: err}
 	}
 	now := meta.Settings{Values: values{}}
@@ -112,23 +112,23 @@ func TestSwitch(t *testing.T) {
 		want string
 	}{
 		{
-			sw{ID: 1, Failover: true, Automatic: true, Step: switchover.StepCheck},
+			sw{ID: 1, Failover: true, Automatic: true, Step: roster.StepCheck},
 			"failover_begun | automatic failover from db1:3306 | a majority of the nodes has lost the source " +
 				"(the source has crashed) | nothing is lost: kingbus has every commit that the source has confirmed",
 		},
-		{auto(switchover.StepFence, ""), ""},
-		{auto(switchover.StepDone, "fence a"), "failover_done | b is the source in place of a | fence a"},
-		{planned(switchover.StepCheck, ""), "switchover_begun | switchover from b to a"},
-		{planned(switchover.StepUndo, "late"), "switchover_failed | switchover from b to a was given up | late"},
-		{planned(switchover.StepFailed, "late"), ""},
-		{sw{ID: 3, To: "b", Step: switchover.StepCheck}, "switchover_begun | switchover from db1:3306 to b"},
+		{auto(roster.StepFence, ""), ""},
+		{auto(roster.StepDone, "fence a"), "failover_done | b is the source in place of a | fence a"},
+		{planned(roster.StepCheck, ""), "switchover_begun | switchover from b to a"},
+		{planned(roster.StepUndo, "late"), "switchover_failed | switchover from b to a was given up | late"},
+		{planned(roster.StepFailed, "late"), ""},
+		{sw{ID: 3, To: "b", Step: roster.StepCheck}, "switchover_begun | switchover from db1:3306 to b"},
 		{
-			sw{ID: 3, From: "b", To: "b", Step: switchover.StepFailed, Error: "no"},
+			sw{ID: 3, From: "b", To: "b", Step: roster.StepFailed, Error: "no"},
 			"switchover_failed | b was the source already, so the switchover has changed nothing | no",
 		},
 	} {
 		change := values{switchKey: meta.Encode(c.next)}
-		if c.next.Step != switchover.StepCheck {
+		if c.next.Step != roster.StepCheck {
 			change["source"] = json.RawMessage(`{"stopped":true}`)
 		}
 		if got := strings.Join(lines(Change(t.Context(), now, change, crashed)), "\n"); got != c.want {

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/journal"
 )
@@ -21,16 +21,16 @@ const (
 
 // switchOf returns the switch in a value of the settings. It returns the zero value if there is
 // none.
-func switchOf(value json.RawMessage) (s switchover.Switch) {
+func switchOf(value json.RawMessage) (s roster.Switch) {
 	if json.Unmarshal(value, &s) != nil {
-		return switchover.Switch{}
+		return roster.Switch{}
 	}
 	return s
 }
 
 // switchEvents returns the events between two states of the last switch. Only its beginning and its
 // result are events.
-func switchEvents(before, now switchover.Switch, source Source) []journal.Event {
+func switchEvents(before, now roster.Switch, source Source) []journal.Event {
 	begun, done, failed := journal.SwitchoverBegun, journal.SwitchoverDone, journal.SwitchoverFailed
 	if now.Failover {
 		begun, done, failed = journal.FailoverBegun, journal.FailoverDone, journal.FailoverFailed
@@ -42,7 +42,7 @@ func switchEvents(before, now switchover.Switch, source Source) []journal.Event 
 		e := beginning(now, source)
 		e.Kind = begun
 		return []journal.Event{e}
-	case now.Step == switchover.StepDone && before.Step != now.Step:
+	case now.Step == roster.StepDone && before.Step != now.Step:
 		what := now.To + " is the source"
 		if now.From != "" {
 			what += " in place of " + now.From
@@ -50,7 +50,7 @@ func switchEvents(before, now switchover.Switch, source Source) []journal.Event 
 		return []journal.Event{{Kind: done, What: what, Next: now.Error}}
 	case now.Error != before.Error: // at once, because restoring the old state may take until a server answers
 		what := nameOf(now) + route(now.From, now.To) + " was given up"
-		if before.Step == switchover.StepUndo {
+		if before.Step == roster.StepUndo {
 			what = "the state before the " + nameOf(now) + " could not be restored"
 		} else if now.To != "" && now.To == now.From {
 			what = now.To + " was the source already, so the " + nameOf(now) + " has changed nothing"
@@ -61,7 +61,7 @@ func switchEvents(before, now switchover.Switch, source Source) []journal.Event 
 }
 
 // beginning returns the event of a switch that begins, without its kind.
-func beginning(s switchover.Switch, source Source) journal.Event {
+func beginning(s roster.Switch, source Source) journal.Event {
 	address, v := source()
 	e := journal.Event{What: nameOf(s) + route(cmp.Or(s.From, address), s.To)}
 	if len(s.Despite) > 0 {
@@ -88,7 +88,7 @@ func beginning(s switchover.Switch, source Source) journal.Event {
 }
 
 // nameOf returns what sort of switch it is.
-func nameOf(s switchover.Switch) string {
+func nameOf(s roster.Switch) string {
 	switch {
 	case s.Promoted:
 		return "change to a promoted server"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/detect"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
@@ -33,8 +33,8 @@ type Config struct {
 	Recorder *journal.Recorder
 	// Link returns this node's link to the source. It must not block.
 	Link func() Link
-	// Moved is switchover.Reach.LastMove.
-	Moved func() *switchover.Move
+	// Moved is detect.Reach.LastMove.
+	Moved func() *detect.Move
 }
 
 // Watcher records what happens to leadership, the source and semi-sync while its node leads.

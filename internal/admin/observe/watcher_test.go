@@ -12,7 +12,7 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/detect"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
@@ -40,7 +40,7 @@ type world struct {
 	members  []cluster.MemberStatus
 	link     Link
 	silent   bool
-	moved    *switchover.Move
+	moved    *detect.Move
 }
 
 func (w *world) with(f func()) {
@@ -115,7 +115,7 @@ func newWorld(t *testing.T) *world {
 		recorder := journal.NewRecorder(w, name, slog.New(slog.DiscardHandler))
 		w.watchers[i] = NewWatcher(Config{
 			Group: node{w, id}, Reports: &meta.Reports{}, Recorder: recorder, Link: w.look,
-			Moved: func() (m *switchover.Move) {
+			Moved: func() (m *detect.Move) {
 				w.with(func() { m = w.moved })
 				return m
 			},
@@ -178,7 +178,7 @@ func TestLeader(t *testing.T) {
 
 		w.elect(2)
 		time.Sleep(time.Second)
-		w.with(func() { w.moved = &switchover.Move{From: "n1", To: "n2", At: time.Now(), Error: "no route"} })
+		w.with(func() { w.moved = &detect.Move{From: "n1", To: "n2", At: time.Now(), Error: "no route"} })
 		w.expect(second + "handover, because n1 could not reach the source: no route")
 
 		w.with(func() { w.members[1].Up, w.members[1].Full = true, true })

@@ -16,8 +16,9 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/replication/semisync"
@@ -69,8 +70,8 @@ func TestRebuild(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	list := []switchover.Listed{{Server: mysqlctl.Server{Name: "db1"}, State: &mysqlctl.State{}, Errant: errant}}
-	started, done := switchover.Rebuild{From: "db2", Started: true}, switchover.Rebuild{Done: true}
+	list := []fleet.Listed{{Server: mysqlctl.Server{Name: "db1"}, State: &mysqlctl.State{}, Errant: errant}}
+	started, done := rejoin.Rebuild{From: "db2", Started: true}, rejoin.Rebuild{Done: true}
 	down := api.Failure{Error: "it is down", Code: api.CodeInternal}
 	_, reworded := admin.FailureOf(mysqlctl.ErrNotReceiving)
 	reworded.Error = "other words"
@@ -82,7 +83,7 @@ func TestRebuild(t *testing.T) {
 		done      bool
 	}{
 		"a restart":     {nil, []any{started, down, done}, "gets a copy of db2", true},
-		"no supervisor": {nil, []any{switchover.Rebuild{Down: true}, done}, "start it now", true},
+		"no supervisor": {nil, []any{rejoin.Rebuild{Down: true}, done}, "start it now", true},
 		"not saved":     {errors.New("disk full"), []any{done}, "disk full", false},
 		"refused":       {nil, []any{down, done}, "it is down", false},
 		"broken off":    {nil, []any{started, started, done}, "has failed", false},

@@ -11,7 +11,8 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
 	"kingbus/internal/base/notify"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 )
 
@@ -25,14 +26,14 @@ type Server struct {
 const patience = 10 * time.Minute
 
 // Read returns the server with its present state.
-func (s Server) Read(ctx context.Context) (switchover.Listed, error) {
+func (s Server) Read(ctx context.Context) (fleet.Listed, error) {
 	list, err := api.OpListServers.Call(ctx, s.Client)
 	if err != nil {
-		return switchover.Listed{}, err
+		return fleet.Listed{}, err
 	}
-	i := slices.IndexFunc(list, func(l switchover.Listed) bool { return l.Name == s.Name })
+	i := slices.IndexFunc(list, func(l fleet.Listed) bool { return l.Name == s.Name })
 	if i < 0 || list[i].State == nil {
-		return switchover.Listed{}, fmt.Errorf("%s cannot be read", s.Name)
+		return fleet.Listed{}, fmt.Errorf("%s cannot be read", s.Name)
 	}
 	return list[i], nil
 }
@@ -54,10 +55,10 @@ func (s Server) Rejoin(ctx context.Context, waiting func()) error {
 }
 
 // Rewind begins a rewind. It may remove only the transactions of the plan that it gives to show.
-func (s Server) Rewind(ctx context.Context, show func(switchover.Rewind)) (switchover.Rewind, error) {
+func (s Server) Rewind(ctx context.Context, show func(roster.Rewind)) (roster.Rewind, error) {
 	plan, err := api.OpRewindServer.Call(ctx, s.Client, api.RewindServer{DryRun: true}, s.Name)
 	if err != nil {
-		return switchover.Rewind{}, err
+		return roster.Rewind{}, err
 	}
 	show(plan)
 	return api.OpRewindServer.Call(ctx, s.Client, api.RewindServer{Lose: plan.GTIDs}, s.Name)

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/instance"
@@ -31,7 +33,7 @@ func shopCluster(t *testing.T, more ...*fake) (one, two *fake, r *Runner) {
 	one, two = startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	one.past = withShopConnected
 	_, r = newCluster(t, append([]*fake{one, two}, more...)...)
-	hostOf(r).link = func() Link { return Link{Followed: true} }
+	hostOf(r).link = func() fleet.Link { return fleet.Link{Followed: true} }
 	return one, two, r
 }
 
@@ -47,11 +49,12 @@ func TestSwitchWithoutAccount(t *testing.T) {
 		runBubble(t, consent, func(t *testing.T) {
 			one, two, r := shopCluster(t)
 			m := r.parts()
-			if s := m.survey(t.Context(), one.Server); !strings.Contains(s.none, "shop@% is missing") {
+			if s := m.Survey(t.Context(), one.Server); !strings.Contains(s.None, "shop@% is missing") {
 				t.Errorf("the status has %+v", s)
 			}
-			_, err := m.DryRun(t.Context(), Switch{To: "db2"})
-			if sw := r.run(t, Switch{To: "db2"}); err == nil || !strings.Contains(sw.Error, "shop@% is missing") {
+			_, err := m.DryRun(t.Context(), roster.Switch{To: "db2"})
+			if sw := r.run(t, roster.Switch{To: "db2"}); err == nil ||
+				!strings.Contains(sw.Error, "shop@% is missing") {
 				t.Fatalf("the dry run: %v; the switchover: %+v", err, sw)
 			}
 			if consent == "accept" {
@@ -60,7 +63,7 @@ func TestSwitchWithoutAccount(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			sw := r.run(t, Switch{To: "db2", LockOut: consent == "lock-out"})
+			sw := r.run(t, roster.Switch{To: "db2", LockOut: consent == "lock-out"})
 			if !two.writable() {
 				t.Errorf("the switchover has ended as %+v", sw)
 			}
@@ -75,18 +78,19 @@ func TestFailoverWithoutAccount(t *testing.T) {
 			three := startFake(t, "db3", uuidThree)
 			three.past = withShop
 			one, _, r := shopCluster(t, three)
-			r.parts().survey(t.Context(), one.Server)
-			hostOf(r).link = func() Link { return Link{} }
+			r.parts().Survey(t.Context(), one.Server)
+			hostOf(r).link = func() fleet.Link { return fleet.Link{} }
 			down := func(string) *wire.Error { return wire.Errorf(wire.ErServerShutdown, "it is shutting down") }
 			one.refuse = down
 			if want == "db2" {
 				three.refuse = down
 			}
 			r.fleet.Close()
-			*r.fleet = *NewFleet(r.fleet.Stream, r.fleet.Host, r.fleet.Dial)
+			*r.fleet = *fleet.New(r.fleet.Stream, r.fleet.Host, r.fleet.Dial)
 			time.Sleep(2 * clientMemory)
-			r.parts().survey(t.Context(), one.Server)
-			if sw := r.run(t, Switch{Failover: true, Automatic: true}); sw.To != want || sw.Step != StepDone {
+			r.parts().Survey(t.Context(), one.Server)
+			if sw := r.run(t, roster.Switch{Failover: true, Automatic: true}); sw.To != want ||
+				sw.Step != roster.StepDone {
 				t.Fatalf("the failover has ended as %+v", sw)
 			}
 			list, _ := r.parts().List(t.Context())
@@ -115,13 +119,13 @@ func testShortConnections(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := m.DryRun(t.Context(), Switch{To: "db2"}); err == nil {
+	if _, err := m.DryRun(t.Context(), roster.Switch{To: "db2"}); err == nil {
 		t.Error("the dry run has missed a short connection")
 	}
 	promises := func(want bool, when string) {
 		t.Helper()
-		m.survey(t.Context(), one.Server)
-		if s := m.survey(t.Context(), one.Server); (s.none == "") != want {
+		m.Survey(t.Context(), one.Server)
+		if s := m.Survey(t.Context(), one.Server); (s.None == "") != want {
 			t.Errorf("%s, the status has %+v", when, s)
 		}
 	}
@@ -136,7 +140,7 @@ func testShortConnections(t *testing.T) {
 	promises(false, "with the next client")
 	two.become(withShop)
 	promises(true, "after the repair")
-	if stored := m.Stream.Settings().Values[shutOutKey]; stored != nil {
+	if stored := m.Stream.Settings().Values[roster.ShutOutKey]; stored != nil {
 		t.Errorf("the settings still have %s", stored)
 	}
 }
@@ -148,7 +152,7 @@ func testAccountsAreCheap(t *testing.T) {
 	one, two, r := shopCluster(t)
 	two.past = withShop
 	for range 25 {
-		r.parts().survey(t.Context(), one.Server)
+		r.parts().Survey(t.Context(), one.Server)
 		time.Sleep(surveyEvery)
 	}
 	one.mu.Lock()
@@ -165,7 +169,7 @@ func TestSourceWithoutAccount(t *testing.T) { bubble.Test(t, testSourceWithoutAc
 func testSourceWithoutAccount(t *testing.T) {
 	w := newWatched(t)
 	shop := []health.Application{{Client: instance.Client{User: "shop", Host: "10.0.0.7"}, Account: "shop@%"}}
-	err := w.r.parts().Put(t.Context(), shutOutKey, meta.Encode(shutOut{"db1": shop}))
+	err := w.r.parts().Put(t.Context(), roster.ShutOutKey, meta.Encode(roster.ShutOut{"db1": shop}))
 	if err != nil {
 		t.Fatal(err)
 	}

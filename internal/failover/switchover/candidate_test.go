@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/bubble"
 )
@@ -26,7 +28,7 @@ func testNextCandidate(t *testing.T) {
 		return nil
 	}
 	for range 2 {
-		if sw := r.run(t, Switch{Failover: true, Automatic: true}); sw.Step == StepFailed {
+		if sw := r.run(t, roster.Switch{Failover: true, Automatic: true}); sw.Step == roster.StepFailed {
 			t.Logf("%s: %s", sw.To, sw.Error)
 		}
 	}
@@ -47,8 +49,8 @@ func testCatchUpFirst(t *testing.T) {
 		}
 		return nil
 	}
-	sw := r.run(t, Switch{To: "db2", Seconds: 0.1})
-	if sw.Step != StepFailed || strings.Count(sw.Error, "did not catch up") != 1 {
+	sw := r.run(t, roster.Switch{To: "db2", Seconds: 0.1})
+	if sw.Step != roster.StepFailed || strings.Count(sw.Error, "did not catch up") != 1 {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	if one.heard("super_read_only = ON") {
@@ -63,11 +65,11 @@ func TestUnfencedCandidate(t *testing.T) { bubble.Test(t, testUnfencedCandidate)
 func testUnfencedCandidate(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
-	if err := r.fleet.Store.Put(t.Context(), fencePrefix+"db2", []byte("true")); err != nil {
+	if err := r.fleet.Store.Put(t.Context(), roster.FencePrefix+"db2", []byte("true")); err != nil {
 		t.Fatal(err)
 	}
 	for _, two.readOnly = range []bool{false, true} {
-		name, err := r.parts().choose(t.Context(), Switch{}, one.Server, nil)
+		name, err := r.parts().Choose(t.Context(), roster.Switch{}, one.Server, nil)
 		if (err == nil) != two.readOnly {
 			t.Errorf("read-only: %v; the choice is %q, %v", two.readOnly, name, err)
 		}
@@ -97,19 +99,20 @@ func testImported(t *testing.T) {
 			t.Errorf("%s lacks %q, has the errant %q, and the obstacle %q", l.Name, l.Lacks, l.Errant, l.Obstacle)
 		}
 	}
-	if got := m.survey(t.Context(), one.Server).unimported; got != "db2" {
+	if got := m.Survey(t.Context(), one.Server).Unimported; got != "db2" {
 		t.Errorf("the verdict names %q", got)
 	}
-	if name, err := m.choose(t.Context(), Switch{}, one.Server, nil); name != "db3" {
+	if name, err := m.Choose(t.Context(), roster.Switch{}, one.Server, nil); name != "db3" {
 		t.Errorf("a failover chooses %q, %v", name, err)
 	}
-	if _, err := m.admit(t.Context(), Switch{Failover: true}, one.Server, two.Server); err != nil {
+	if _, err := m.Admit(t.Context(), roster.Switch{Failover: true}, one.Server, two.Server); err != nil {
 		t.Errorf("a failover to db2: %v", err)
 	}
-	if sw := r.run(t, Switch{To: "db2", Seconds: 1}); sw.Step != StepFailed || !strings.Contains(sw.Error, dumped) {
+	if sw := r.run(t, roster.Switch{To: "db2", Seconds: 1}); sw.Step != roster.StepFailed ||
+		!strings.Contains(sw.Error, dumped) {
 		t.Errorf("the switch to db2 has ended as %+v", sw)
 	}
-	if sw := r.run(t, Switch{To: "db3", Seconds: 1}); sw.Step != StepDone {
+	if sw := r.run(t, roster.Switch{To: "db3", Seconds: 1}); sw.Step != roster.StepDone {
 		t.Errorf("the switch to db3 has ended as %+v", sw)
 	}
 }
@@ -121,7 +124,7 @@ func TestListUnderLoad(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			c, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
 			c.status.Executed = gtidSet(t, uuidOne+":1-1000000")
-			hostOf(r).link = func() Link { return Link{Followed: followed} }
+			hostOf(r).link = func() fleet.Link { return fleet.Link{Followed: followed} }
 			list, err := r.parts().List(t.Context())
 			if err != nil || len(list) != 2 {
 				t.Fatal(list, err)

@@ -12,37 +12,39 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
 )
 
 // Commands carries out the requests of operators that add and remove servers, or begin a switch. It works on any node.
-type Commands struct{ fleet *Fleet }
+type Commands struct{ fleet *fleet.Fleet }
 
 // NewCommands returns the Commands of a node.
-func NewCommands(f *Fleet) *Commands { return &Commands{f} }
+func NewCommands(f *fleet.Fleet) *Commands { return &Commands{f} }
 
 // Start calls Store.Begin. It catches up first, because this node may not know the last switch yet.
-func (m *Commands) Start(ctx context.Context, want Switch, now time.Time) (Switch, error) {
+func (m *Commands) Start(ctx context.Context, want roster.Switch, now time.Time) (roster.Switch, error) {
 	if err := m.fleet.Stream.CatchUp(ctx); err != nil {
-		return Switch{}, err
+		return roster.Switch{}, err
 	}
 	if err := m.fits(ctx, want); err != nil {
-		return Switch{}, err
+		return roster.Switch{}, err
 	}
 	started, err := m.fleet.Store.Begin(ctx, want, now)
-	started.Warnings = append(m.forceWarnings(want), want.costs()...)
+	started.Warnings = append(m.forceWarnings(want), want.Costs()...)
 	return started, err
 }
 
 // forceWarnings returns a warning if the source could go on confirming commits after a forced failover.
-func (m *Commands) forceWarnings(want Switch) []string {
+func (m *Commands) forceWarnings(want roster.Switch) []string {
 	if !want.Force {
 		return nil
 	}
 	source, _ := m.fleet.LastSource() // the failover refuses a source that is not managed
-	g := guaranteeFrom(m.fleet.Now(), source.UUID, m.fleet.Host.Link())
+	g := fleet.GuaranteeOf(m.fleet.Now(), source.UUID, m.fleet.Host.Link())
 	if warning := verdict.Forced(g, m.fleet.Stream.Status().Executed.IsMaria()); warning != "" {
 		return []string{warning}
 	}
@@ -50,11 +52,12 @@ func (m *Commands) forceWarnings(want Switch) []string {
 }
 
 // fits returns meta.ErrOldFormat if some nodes could not read an operator's switch.
-func (m *Commands) fits(ctx context.Context, want Switch) error {
+func (m *Commands) fits(ctx context.Context, want roster.Switch) error {
 	if want.Automatic {
 		return nil
 	}
-	_, err := meta.Fit(ctx, m.fleet.Stream.Status().Node.Format, Change{switchKey: encodeSwitch(want)})
+	_, err := meta.Fit(ctx, m.fleet.Stream.Status().Node.Format,
+		roster.Change{roster.SwitchKey: roster.EncodeSwitch(want)})
 	return err
 }
 
@@ -65,11 +68,12 @@ func (m *Commands) Remove(ctx context.Context, name string) error {
 	if err := m.fleet.Store.RemoveServer(ctx, name); err != nil {
 		return err
 	}
-	if err := m.fleet.resyncNow(ctx, s); err != nil && !errors.Is(err, ErrNeedsCopy) {
+	if err := m.fleet.ResyncNow(ctx, s); err != nil && !errors.Is(err, roster.ErrNeedsCopy) {
 		return fmt.Errorf("%s is no longer managed, but may still skip syncs: set sync_binlog and "+
 			"innodb_flush_log_at_trx_commit to 1 there: %w", name, err)
 	}
-	if err != nil || m.fleet.replaced(name) || !strings.EqualFold(s.UUID, mysqlctl.UUIDOf(m.fleet.Stream.Status().Source)) {
+	if err != nil || m.fleet.Replaced(name) ||
+		!strings.EqualFold(s.UUID, mysqlctl.UUIDOf(m.fleet.Stream.Status().Source)) {
 		return nil //nolint:nilerr // this node did not know the server yet
 	}
 	err = m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
@@ -113,6 +117,9 @@ func (m *Commands) Add(ctx context.Context, s mysqlctl.Server) error {
 	return m.fleet.Store.AddServer(ctx, s)
 }
 
+// pauseFormat is the first data format with a pause. An older leader would ignore it.
+const pauseFormat = 7
+
 // Pause prevents automatic failovers for some time from now. It replaces an earlier pause, and 0 ends it. It
 // returns ErrBusy if it comes too late to cancel a failover.
 func (m *Commands) Pause(ctx context.Context, length time.Duration) error {
@@ -121,15 +128,15 @@ func (m *Commands) Pause(ctx context.Context, length time.Duration) error {
 		if format := m.fleet.Stream.Status().Node.Format; format < pauseFormat {
 			return meta.TooEarly("a pause of automatic failover", pauseFormat, format)
 		}
-		value = meta.Encode(storedPause{ID: rand.Text(), Left: length})
+		value = meta.Encode(roster.Pause{ID: rand.Text(), Left: length})
 	}
-	return m.fleet.Store.Update(ctx, func(now *Roster) (Change, error) {
-		if bytes.Equal(now.Values[PauseKey], value) {
+	return m.fleet.Store.Update(ctx, func(now *roster.Roster) (roster.Change, error) {
+		if bytes.Equal(now.Values[roster.PauseKey], value) {
 			return nil, nil
 		}
-		if sw, err := now.Switch(); err != nil || length > 0 && sw != nil && sw.Failover && sw.needsSource() {
-			return nil, cmp.Or(err, ErrBusy)
+		if sw, err := now.Switch(); err != nil || length > 0 && sw != nil && sw.Failover && sw.NeedsSource() {
+			return nil, cmp.Or(err, roster.ErrBusy)
 		}
-		return Change{PauseKey: value}, nil
+		return roster.Change{roster.PauseKey: value}, nil
 	})
 }

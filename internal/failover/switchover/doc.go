@@ -1,7 +1,5 @@
-// Package switchover keeps a cluster connected to a MySQL server that accepts writes.
-//
-// If the leader loses the source, Reach moves leadership to a node that can reach it. If no node can, the
-// role of the source moves to another MySQL server: a switch, which an operator can also begin.
+// Package switchover moves the role of the source to another MySQL server. An operator begins such a switch with
+// Commands, or package detect does. Between two switches, the leader does the chores of upkeep.go.
 //
 // The settings of the cluster contain the managed MySQL servers, and the current or last switch.
 // The leader carries out a switch step by step. It saves each step in the settings before it begins
@@ -27,5 +25,5 @@
 // them (mysqlctl.Conn.Reopen).
 //
 // The new server of a failover may skip syncs while it catches up. The settings record that first. No
-// server with such a record is promoted before the same process has synced its logs (Store.resync).
+// server with such a record is promoted before the same process has synced its logs (fleet.Fleet.Resync).
 package switchover

@@ -5,55 +5,63 @@ import (
 	"fmt"
 	"slices"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/source"
 )
 
 // DryRun returns why a switch could not begin now. Otherwise it returns the switch with its new server
 // and its warnings. A failover can be rehearsed while the source answers.
-func (m *Commands) DryRun(ctx context.Context, want Switch) (Switch, error) {
+func (m *Commands) DryRun(ctx context.Context, want roster.Switch) (roster.Switch, error) {
 	if err := m.fits(ctx, want); err != nil {
-		return Switch{}, err
+		return roster.Switch{}, err
 	}
-	sw := Switch{To: want.To, Failover: want.Failover, Force: want.Force, Despite: want.Despite, Step: StepCheck}
+	sw := roster.Switch{
+		To:       want.To,
+		Failover: want.Failover,
+		Force:    want.Force,
+		Despite:  want.Despite,
+		Step:     roster.StepCheck,
+	}
 	now := m.fleet.Now()
 	_, err := now.Servers()
 	if err == nil && (sw.To != "" || !sw.Failover) {
 		_, err = now.Server(sw.To)
 	}
 	if err != nil {
-		return Switch{}, err
+		return roster.Switch{}, err
 	}
 	from, known := m.fleet.LastSource()
 	if !known {
-		return Switch{}, m.fleet.errUnmanaged()
+		return roster.Switch{}, m.fleet.UnmanagedError()
 	}
 	judge := m.fleet
 	_, probe := m.fleet.Dial.Probe(ctx, from)
 	switch err := fitsSource(want.Failover, from, probe); {
 	case err == nil || want.Promoted:
 	case !want.Failover:
-		return Switch{}, err
+		return roster.Switch{}, err
 	default:
 		judge = m.fleet.Rehearsal()
 		if !want.Force {
 			sw.Warnings = []string{"a failover would not begin now: " + err.Error()}
 		}
 	}
-	sw.Warnings = slices.Concat(sw.Warnings, m.forceWarnings(want), want.costs())
+	sw.Warnings = slices.Concat(sw.Warnings, m.forceWarnings(want), want.Costs())
 	if sw.To == "" {
-		if sw.To, err = judge.choose(ctx, want, from, nil); err != nil {
+		if sw.To, err = judge.Choose(ctx, want, from, nil); err != nil {
 			return sw, err
 		}
 	}
 	to, _ := now.Server(sw.To) // it was found above
-	l, err := judge.admit(ctx, want, from, to)
+	l, err := judge.Admit(ctx, want, from, to)
 	if l.Source {
 		err = fmt.Errorf("%s is the source already", sw.To)
 	}
 	if err != nil {
-		return Switch{}, err
+		return roster.Switch{}, err
 	}
 	subject := ""
 	if len(sw.Warnings) > 0 { // these may be about the source
@@ -73,12 +81,9 @@ func (m *Commands) Warnings(ctx context.Context, name string) []string {
 	if err != nil || !known {
 		return nil
 	}
-	l, _ := m.fleet.admit(ctx, Switch{}, from, to)
+	l, _ := m.fleet.Admit(ctx, roster.Switch{}, from, to)
 	return l.Warnings
 }
-
-// forceAdvice ends the refusal of a switch because of a source that answers.
-const forceAdvice = "If its commits hang, for example on a full disk, `kingbus source failover --force` replaces it"
 
 // fitsSource returns an error if the source needs the other kind of switch. probe is the result of a
 // login to the source.
@@ -88,7 +93,7 @@ func fitsSource(failover bool, from mysqlctl.Server, probe error) error {
 		return fmt.Errorf("the source runs, but has no free connection: %w", probe)
 	case failover && probe == nil:
 		return fmt.Errorf("the source, %s, answers: use `kingbus source switch`, which loses no writes. %s",
-			from.Name, forceAdvice)
+			from.Name, fleet.ForceAdvice)
 	case failover && wire.Alive(probe):
 		return fmt.Errorf("the source is not lost, but it refuses kingbus: %w; fix this, or add --force", probe)
 	case !failover && wire.Alive(probe):

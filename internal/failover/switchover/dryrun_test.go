@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/bubble"
@@ -46,7 +48,7 @@ func testRehearsal(t *testing.T) {
 	}
 	for _, to := range []string{"", "db2"} {
 		c.status.Executed = behind
-		sw, err := r.parts().DryRun(t.Context(), Switch{Failover: true, To: to})
+		sw, err := r.parts().DryRun(t.Context(), roster.Switch{Failover: true, To: to})
 		if err != nil || sw.To != "db2" || len(sw.Warnings) != 1 || !strings.Contains(sw.Warnings[0], "--force") {
 			t.Errorf("--to %q: %+v, %v", to, sw, err)
 		}
@@ -61,14 +63,14 @@ func TestForceWarns(t *testing.T) {
 	} {
 		runBubble(t, name, func(t *testing.T) {
 			_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
-			hostOf(r).link = func() Link { return Link{Followed: true, Guarantee: g} }
-			want := Switch{Failover: true, Force: true}
+			hostOf(r).link = func() fleet.Link { return fleet.Link{Followed: true, Guarantee: g} }
+			want := roster.Switch{Failover: true, Force: true}
 			dry, err := r.parts().DryRun(t.Context(), want)
 			started, failed := r.parts().Start(t.Context(), want, time.Now())
 			if err != nil || failed != nil {
 				t.Fatal(err, failed)
 			}
-			for _, sw := range []Switch{dry, started} {
+			for _, sw := range []roster.Switch{dry, started} {
 				if strings.Contains(strings.Join(sw.Warnings, ""), "TWO SERVERS") == (name == "strict") {
 					t.Errorf("the warnings are %q", sw.Warnings)
 				}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -24,7 +25,7 @@ func (u *upkeep) observeEvents(ctx context.Context, revision uint64) (done bool)
 	if !known {
 		return true
 	}
-	err := u.fleet.polling().On(ctx, source, func(c mysqlctl.Conn) error {
+	err := u.fleet.Polling().On(ctx, source, func(c mysqlctl.Conn) error {
 		uuid, err := c.UUID(ctx)
 		if err != nil || !strings.EqualFold(uuid, mysqlctl.UUIDOf(u.fleet.Stream.Status().Source)) {
 			return err
@@ -38,15 +39,15 @@ func (u *upkeep) observeEvents(ctx context.Context, revision uint64) (done bool)
 }
 
 // rememberEvents stores which events of the source are enabled, if that has changed.
-func rememberEvents(ctx context.Context, store *Store, source mysqlctl.Conn) error {
+func rememberEvents(ctx context.Context, store *roster.Store, source mysqlctl.Conn) error {
 	found, err := source.Events(ctx)
 	if err != nil {
 		return err
 	}
-	return store.Update(ctx, func(now *Roster) (Change, error) {
+	return store.Update(ctx, func(now *roster.Roster) (roster.Change, error) {
 		if known, err := now.Source.Events(); err != nil || known != nil && maps.Equal(known, found) {
 			return nil, err
 		}
-		return Change{eventsKey: meta.Encode(found)}, nil
+		return roster.Change{roster.EventsKey: meta.Encode(found)}, nil
 	})
 }

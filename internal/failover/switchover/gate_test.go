@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/meta"
@@ -17,12 +18,12 @@ import (
 var distrusted = map[string]func(*fakeCluster, *fake) map[string]json.RawMessage{
 	"none": func(*fakeCluster, *fake) map[string]json.RawMessage { return nil },
 	"unfinished rewind": func(_ *fakeCluster, s *fake) map[string]json.RawMessage {
-		w := storedRewind{ID: 1, Server: s.Name, UUID: s.UUID, Address: s.Address(), Step: RewindReset}
-		return map[string]json.RawMessage{w.key(): meta.Encode(w)}
+		w := roster.RewindRecord{ID: 1, Server: s.Name, UUID: s.UUID, Address: s.Address(), Step: roster.RewindReset}
+		return map[string]json.RawMessage{w.Key(): meta.Encode(w)}
 	},
 	"restart without syncs": func(_ *fakeCluster, s *fake) map[string]json.RawMessage {
-		record := storedUnsynced{ID: "a", UUID: s.UUID, Started: fakeStart - 1}
-		return map[string]json.RawMessage{formats.UnsyncedKey: meta.Encode([]storedUnsynced{record})}
+		record := roster.Unsynced{ID: "a", UUID: s.UUID, Started: fakeStart - 1}
+		return map[string]json.RawMessage{formats.UnsyncedKey: meta.Encode([]roster.Unsynced{record})}
 	},
 	"rewound GTIDs": func(c *fakeCluster, _ *fake) map[string]json.RawMessage {
 		proof, _ := gtid.ParseSet(uuidTwo + ":1")
@@ -61,10 +62,10 @@ func TestGate(t *testing.T) {
 			note("donor", len(list[1].Findings.With(health.BlocksCopy)) > 0)
 			note("balancer", list[1].Inconsistent)
 			two.readOnly = false
-			note("promoted", r.promoted(ctx, &Switch{}, two.Server) != nil)
+			note("promoted", r.promoted(ctx, &roster.Switch{}, two.Server) != nil)
 			note("reads", m.Unreadable("alias:1", func() (string, error) { return two.UUID, nil }) != nil)
 			change := map[string]json.RawMessage{follow.Key: meta.Encode(two.Server)}
-			note("change", ForOperators(c).ChangeSettings(ctx, c.Settings().Revision, change) != nil)
+			note("change", roster.ForOperators(c).ChangeSettings(ctx, c.Settings().Revision, change) != nil)
 			if got := strings.Join(got, " "); got != want {
 				t.Errorf("refused: %q, want %q", got, want)
 			}

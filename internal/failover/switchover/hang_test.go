@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/bubble"
@@ -89,7 +90,7 @@ func testFenceAfterHang(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.readOnly, two.replicating = false, false
-	unfenced := map[string]json.RawMessage{fencePrefix + "db2": json.RawMessage("true")}
+	unfenced := map[string]json.RawMessage{roster.FencePrefix + "db2": json.RawMessage("true")}
 	if err := c.ChangeSettings(t.Context(), c.Settings().Revision, unfenced); err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/storage/history"
 	"kingbus/test/kit/bubble"
@@ -33,7 +36,7 @@ func TestRebuildWithoutSurplus(t *testing.T) {
 				c.status.Histories, c.status.Imported = tc.list, tc.imported
 				two.receiver = &receiver{io: "No", sql: "Yes", errno: "13114", text: "Got fatal error 1236"}
 				m := r.parts()
-				if err := m.Attach(t.Context(), "db2"); !errors.Is(err, ErrNeedsCopy) {
+				if err := m.Attach(t.Context(), "db2"); !errors.Is(err, roster.ErrNeedsCopy) {
 					t.Errorf("rejoin: %v", err)
 				}
 				if _, err := m.Rebuild(t.Context(), "db2", gtid.Set{}); err != nil || !two.heard("CLONE INSTANCE") {
@@ -54,7 +57,7 @@ func testReusedGTIDs(t *testing.T) {
 	one.executed, two.executed, two.replicating = all.Line(), all.Line(), false
 	c.status.Histories = history.List{{Number: 2, Server: uuidTwo, Before: all, Abandoned: skipped, Reused: skipped}}
 	m := r.parts()
-	name, err := m.choose(t.Context(), Switch{}, one.Server, nil)
+	name, err := m.Choose(t.Context(), roster.Switch{}, one.Server, nil)
 	if !strings.Contains(fmt.Sprint(err), "needs a new copy") {
 		t.Errorf("a failover chooses %q: %v", name, err)
 	}
@@ -74,14 +77,14 @@ func testAbandonedSurplus(t *testing.T) {
 	two.executed = uuidOne + ":1-5," + uuidTwo + ":1-2"
 	c.status.Histories = history.List{{Number: 2, Server: uuidOne, Abandoned: gtidSet(t, uuidTwo+":1")}}
 	err := r.parts().Attach(t.Context(), "db2")
-	if !errors.Is(err, ErrSurplus) || strings.Contains(err.Error(), "never got") ||
+	if !errors.Is(err, rejoin.ErrSurplus) || strings.Contains(err.Error(), "never got") ||
 		strings.Contains(err.Error(), "no client") {
 		t.Errorf("rejoin: %v", err)
 	}
 	// Only the abandoned one of two purged transactions need not be saved.
 	two.purged = uuidTwo + ":1-2"
 	err = r.fleet.Dial.On(t.Context(), two.Server, func(conn mysqlctl.Conn) error {
-		set, err := savable(t.Context(), conn, gtidSet(t, uuidTwo+":1-3"), c.status.Histories)
+		set, err := rejoin.Savable(t.Context(), conn, gtidSet(t, uuidTwo+":1-3"), c.status.Histories)
 		if set.Line() != uuidTwo+":2-3" {
 			t.Errorf("the file gets %s", set)
 		}
@@ -98,8 +101,8 @@ func TestDivergedLink(t *testing.T) { bubble.Test(t, testDivergedLink) }
 
 func testDivergedLink(t *testing.T) {
 	_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
-	r.fleet.Host.(*stubHost).link = func() Link { return Link{Diverged: true} }
-	_, err := r.parts().DryRun(t.Context(), Switch{To: "db2"})
+	r.fleet.Host.(*stubHost).link = func() fleet.Link { return fleet.Link{Diverged: true} }
+	_, err := r.parts().DryRun(t.Context(), roster.Switch{To: "db2"})
 	if err == nil || !strings.Contains(err.Error(), "no longer continues the binlog") {
 		t.Errorf("a switchover gets %v", err)
 	}

@@ -4,7 +4,12 @@ import (
 	"context"
 	"log/slog"
 
+	"kingbus/internal/failover/detect"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/failover/routing"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 )
@@ -14,14 +19,14 @@ type stubHost struct {
 	failover           string
 	rejoin             func() string // may be nil
 	source             func() string
-	link               func() Link
+	link               func() fleet.Link
 	usable             func() bool
 	nodes              func() []mysqlctl.Node
 	follow             func(context.Context, meta.Keeper, mysqlctl.Server) error
 	unfollow, refollow func(context.Context, meta.Keeper) error
 	attach             func(context.Context, string) (mysqlctl.Replication, error)
 	approach           func(mysqlctl.Server) // may be nil
-	hook               func(context.Context, string, Switch) error
+	hook               func(context.Context, string, roster.Switch) error
 }
 
 // newStubHost returns a host without a link, which makes c follow a server at once.
@@ -29,7 +34,7 @@ func newStubHost(c *fakeCluster) *stubHost {
 	nodes := []mysqlctl.Node{{Host: "127.0.0.1", Port: 1}}
 	return &stubHost{
 		source: func() string { return "" },
-		link:   func() Link { return Link{} },
+		link:   func() fleet.Link { return fleet.Link{} },
 		usable: func() bool { return true },
 		nodes:  func() []mysqlctl.Node { return nodes },
 		follow: func(_ context.Context, _ meta.Keeper, s mysqlctl.Server) error {
@@ -42,12 +47,12 @@ func newStubHost(c *fakeCluster) *stubHost {
 			c.attached = append(c.attached, name)
 			return mysqlctl.Replication{Nodes: nodes, User: "kingbus-" + name, Password: secret}, nil
 		},
-		hook: func(context.Context, string, Switch) error { return nil },
+		hook: func(context.Context, string, roster.Switch) error { return nil },
 	}
 }
 
-func (h *stubHost) Source() string { return h.source() }
-func (h *stubHost) Link() Link     { return h.link() }
+func (h *stubHost) Source() string   { return h.source() }
+func (h *stubHost) Link() fleet.Link { return h.link() }
 func (h *stubHost) Variables() variable.Values {
 	v := variable.Values{Failover: h.failover}
 	if h.rejoin != nil {
@@ -70,7 +75,7 @@ func (h *stubHost) Attach(ctx context.Context, name string) (mysqlctl.Replicatio
 	return h.attach(ctx, name)
 }
 
-func (h *stubHost) Hook(ctx context.Context, event string, s Switch) error {
+func (h *stubHost) Hook(ctx context.Context, event string, s roster.Switch) error {
 	return h.hook(ctx, event, s)
 }
 
@@ -87,18 +92,18 @@ func (h *stubHost) Approach(_ context.Context, s mysqlctl.Server) func() {
 
 // parts has all that a node offers for its managed servers.
 type parts struct {
-	*Store
-	*Fleet
-	*Rejoiner
-	*Router
+	*roster.Store
+	*fleet.Fleet
+	*rejoin.Rejoiner
+	*routing.Router
 	*Commands
 }
 
 func (r *Runner) parts() parts {
-	return parts{r.fleet.Store, r.fleet, r.rejoiner, NewRouter(r.fleet), NewCommands(r.fleet)}
+	return parts{r.fleet.Store, r.fleet, r.rejoiner, routing.NewRouter(r.fleet), NewCommands(r.fleet)}
 }
 
 // configOf returns the Config of a Runner. rewinder may be nil.
-func configOf(f *Fleet, rewinder Rewinder, log *slog.Logger) Config {
-	return Config{Fleet: f, Rejoiner: NewRejoiner(f, rewinder), Attempt: &Attempt{}, Log: log}
+func configOf(f *fleet.Fleet, rewinder rejoin.Rewinder, log *slog.Logger) Config {
+	return Config{Fleet: f, Rejoiner: rejoin.NewRejoiner(f, rewinder), Attempt: &detect.Attempt{}, Log: log}
 }

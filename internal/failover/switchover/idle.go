@@ -5,7 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 )
 
 // fenceFormer fences the servers that a switch could not fence, as soon as they answer again. Such a
@@ -19,10 +21,10 @@ func (u *upkeep) fenceFormer(ctx context.Context, revision uint64) error {
 	for _, name := range now.Unfenced() {
 		s, err := now.Server(name)
 		if err == nil && u.fleet.Host.Source() != s.Address() { // otherwise, an operator has decided
-			err = u.fleet.change(ctx, u.fleet.Dial, s, func(c mysqlctl.Conn) error {
+			err = u.fleet.Change(ctx, u.fleet.Dial, s, func(c mysqlctl.Conn) error {
 				return u.shut(ctx, c, name, revision)
 			})
-			if err != nil && !errors.Is(err, errSource) {
+			if err != nil && !errors.Is(err, fleet.ErrSource) {
 				continue // the server does not answer yet
 			}
 			if err == nil {
@@ -30,15 +32,15 @@ func (u *upkeep) fenceFormer(ctx context.Context, revision uint64) error {
 			}
 		}
 		delete(u.stuck, name)
-		return u.fleet.Store.fenced(ctx, name, revision) // this change of the settings wakes idle
+		return u.fleet.Store.MarkFenced(ctx, name, revision) // this change of the settings wakes idle
 	}
 	return nil
 }
 
 // shut is one attempt of fenceFormer. It warns once about a server that needs an operator.
 func (u *upkeep) shut(ctx context.Context, c mysqlctl.Conn, name string, revision uint64) error {
-	c.WasStuck = !due(u.stuck[name], time.Minute)
-	_, err := c.Shut(ctx, notSource(u.unchanged(revision), u.fleet.sourceUUID))
+	c.WasStuck = !fleet.Due(u.stuck[name], time.Minute)
+	_, err := c.Shut(ctx, fleet.NotSource(u.unchanged(revision), u.fleet.SourceUUID))
 	if errors.Is(err, mysqlctl.ErrStuck) {
 		u.stuck[name] = time.Now()
 		if !c.WasStuck {
@@ -59,7 +61,7 @@ func (u *upkeep) followPromoted(ctx context.Context, _ uint64) (done bool) {
 	if u.seen, err = u.fleet.Promoted(ctx); err != nil || u.seen == "" || u.seen != last {
 		return true
 	}
-	want := Switch{To: last, Promoted: true, Automatic: true, Seconds: failoverTime.Seconds()}
+	want := roster.Switch{To: last, Promoted: true, Automatic: true, Seconds: roster.FailoverTime.Seconds()}
 	if _, err := NewCommands(u.fleet).Start(ctx, want, u.now()); err != nil && ctx.Err() == nil {
 		u.log.Warn("cannot follow the promoted server yet", "server", last, "error", err)
 	}
@@ -75,7 +77,7 @@ func (u *upkeep) reopenSource(ctx context.Context, revision uint64) (done bool) 
 		return true
 	}
 	opened := false
-	err := u.fleet.polling().On(ctx, source, func(c mysqlctl.Conn) error {
+	err := u.fleet.Polling().On(ctx, source, func(c mysqlctl.Conn) error {
 		unguarded, err := u.unguarded(ctx, c, source)
 		if err != nil || unguarded {
 			return err

@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
@@ -19,7 +21,7 @@ func keepOnce(t *testing.T, r *Runner) {
 	t.Helper()
 	time.Sleep(time.Millisecond) // its start identifies a connection, so virtual time must pass
 	since := time.Now()
-	hostOf(r).link = func() Link { return Link{Since: since} }
+	hostOf(r).link = func() fleet.Link { return fleet.Link{Since: since} }
 	if err := r.lead(t.Context()); !errors.Is(err, errIdle) {
 		t.Fatal(err)
 	}
@@ -153,14 +155,14 @@ func testSilentSource(t *testing.T) {
 		return nil
 	}
 	since, dial, first := time.Now(), r.fleet.Dial, true
-	hostOf(r).link = func() Link { return Link{Since: since} }
+	hostOf(r).link = func() fleet.Link { return fleet.Link{Since: since} }
 	r.fleet.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		if s.Name == "db2" {
 			return dial(ctx, s)
 		}
 		if first {
 			first = false
-			if _, err := r.fleet.Store.Begin(ctx, Switch{Failover: true, Seconds: 10}, time.Now()); err != nil {
+			if _, err := r.fleet.Store.Begin(ctx, roster.Switch{Failover: true, Seconds: 10}, time.Now()); err != nil {
 				t.Error(err)
 			}
 			close(began)
@@ -189,7 +191,7 @@ func TestRejoinAwaitsFence(t *testing.T) {
 			c, r := newCluster(t, one, two)
 			c.follow(two.Server)
 			one.executed = executed
-			pending := map[string]json.RawMessage{fencePrefix + "db1": meta.Encode(true)}
+			pending := map[string]json.RawMessage{roster.FencePrefix + "db1": meta.Encode(true)}
 			if err := c.ChangeSettings(t.Context(), c.Settings().Revision, pending); err != nil {
 				t.Fatal(err)
 			}

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kingbus/internal/failover/roster"
 )
 
 // TestFailoverLimit counts the automatic failovers of a history. A duration in it moves the clock.
@@ -17,18 +19,24 @@ func TestFailoverLimit(t *testing.T) {
 		runBubble(t, history, func(t *testing.T) {
 			_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
 			now := time.Now()
-			ends := map[string]Step{"auto": StepDone, "manual": StepDone, "failed": StepFailed, "running": StepFence}
+			ends := map[string]roster.Step{
+				"auto":    roster.StepDone,
+				"manual":  roster.StepDone,
+				"failed":  roster.StepFailed,
+				"running": roster.StepFence,
+			}
 			for word := range strings.FieldsSeq(history) {
 				d, err := time.ParseDuration(word)
 				now = now.Add(d)
 				if word == "rejoin" {
-					err = r.fleet.Store.attend(t.Context())
+					err = r.fleet.Store.Attend(t.Context())
 				} else if err != nil {
-					var sw Switch
-					sw, err = r.fleet.Store.Begin(t.Context(), Switch{Failover: true, Automatic: word != "manual"}, now)
+					var sw roster.Switch
+					sw, err = r.fleet.Store.Begin(t.Context(),
+						roster.Switch{Failover: true, Automatic: word != "manual"}, now)
 					sw.Step = ends[word]
 					if err == nil {
-						err = r.fleet.Store.save(t.Context(), StepCheck, sw)
+						err = r.fleet.Store.Save(t.Context(), roster.StepCheck, sw)
 					}
 				}
 				if err != nil {
@@ -36,7 +44,7 @@ func TestFailoverLimit(t *testing.T) {
 				}
 			}
 			for limit := 1; limit <= 4; limit++ {
-				if got := r.fleet.Now().limitReached(limit, now); got != (want >= limit) {
+				if got := r.fleet.Now().LimitReached(limit, now); got != (want >= limit) {
 					t.Errorf("a limit of %d is reached: %v; want a count of %d", limit, got, want)
 				}
 			}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/bubble"
 )
@@ -21,7 +22,7 @@ func testNoLoginInPause(t *testing.T) {
 		}
 		return one.dial(ctx, s)
 	}
-	if sw := r.run(t, Switch{To: "db2"}); sw.Step != StepDone || sw.Error != "" {
+	if sw := r.run(t, roster.Switch{To: "db2"}); sw.Step != roster.StepDone || sw.Error != "" {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 }
@@ -36,7 +37,7 @@ func testCandidateRefusesLogins(t *testing.T) {
 	one.semiSync = true
 	_, r := newCluster(t, one, two)
 	locked := false
-	hostOf(r).hook = func(context.Context, string, Switch) error {
+	hostOf(r).hook = func(context.Context, string, roster.Switch) error {
 		locked = true
 		return nil
 	}
@@ -46,7 +47,7 @@ func testCandidateRefusesLogins(t *testing.T) {
 		}
 		return one.dial(ctx, s)
 	}
-	sw := r.run(t, Switch{To: "db2"})
+	sw := r.run(t, roster.Switch{To: "db2"})
 	if !one.writable() || two.writable() {
 		t.Errorf("db1 is writable: %v, db2: %v, although kingbus cannot log in at db2. The switch: %s, %s",
 			one.writable(), two.writable(), sw.Step, sw.Error)

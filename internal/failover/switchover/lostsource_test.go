@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/detect"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/stream"
@@ -31,14 +33,14 @@ func testReachEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	watched := make(chan struct{}, 1)
-	r := NewReach(ReachConfig{
+	r := detect.NewReach(detect.ReachConfig{
 		Log: slog.New(slog.DiscardHandler), Stream: s, Reports: reports,
-		Host: &stubHost{link: func() Link {
+		Host: &stubHost{link: func() fleet.Link {
 			select {
 			case watched <- struct{}{}:
 			default:
 			}
-			return Link{}
+			return fleet.Link{}
 		}},
 	})
 	ctx, stop := context.WithCancel(t.Context())

@@ -21,6 +21,8 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -102,7 +104,7 @@ type world struct {
 	members   []*member
 	leader    *member
 	settings  meta.Settings   // the committed settings
-	records   *Roster         // the same, decoded
+	records   *roster.Roster  // the same, decoded
 	stored    gtid.Set        // transactions in the stream
 	source    mysqlctl.Server // the source that the stream followed last
 	machines  []*machine
@@ -206,7 +208,7 @@ func (w *world) opens(m *machine) {
 	}
 	w.log.Info("a server becomes writable", "server", m.Name, "switch", sw, "follow", followedIn(w.settings))
 	for _, other := range w.machines {
-		lost := w.settings.Values[fencePrefix+other.Name] != nil ||
+		lost := w.settings.Values[roster.FencePrefix+other.Name] != nil ||
 			sw != nil && (sw.Failover && other.Name == sw.From || other.Name == sw.To && w.givenUp(sw))
 		if other != m && other.up && !other.readOnly && !lost {
 			w.failed("%s becomes writable, and %s is: %+v", m.Name, other.Name, sw)
@@ -220,13 +222,13 @@ func (w *world) opens(m *machine) {
 	if lacks := w.confirmed.Subtract(m.executed); !lacks.IsEmpty() {
 		w.failed("%s becomes writable without the confirmed transactions %s: %+v", m.Name, lacks, sw)
 	}
-	if sw == nil || sw.Step != StepPromote {
+	if sw == nil || sw.Step != roster.StepPromote {
 		return
 	}
 	if first := w.promoted[sw.ID]; sw.To != m.Name || first != "" && first != m.Name {
 		w.failed("%s is promoted, and %q was: %+v", m.Name, first, sw)
 	}
-	if s, _ := decodeServer(w.settings.Values[keyPrefix+m.Name]); s.Priority == mysqlctl.Never {
+	if s, _ := w.records.Server(m.Name); s.Priority == mysqlctl.Never {
 		w.failed("%s is promoted, although its priority is never: %+v", m.Name, sw)
 	}
 	w.promoted[sw.ID] = m.Name
@@ -238,14 +240,14 @@ func (w *world) opens(m *machine) {
 
 // givenUp reports whether kingbus may have stopped waiting for the server that it promotes. The server
 // may accept writes then.
-func (w *world) givenUp(sw *Switch) bool {
+func (w *world) givenUp(sw *roster.Switch) bool {
 	for _, m := range w.members {
 		if m.ahead.Abs() > time.Second { // its clock ends the wait at any time
-			return sw.Step == StepUndo
+			return sw.Step == roster.StepUndo
 		}
 	}
 	now := time.Now().Add(3 * time.Second)
-	return sw.Step == StepUndo && now.After(sw.deadline(now).Add(promoteTime))
+	return sw.Step == roster.StepUndo && now.After(sw.Deadline(now).Add(promoteTime))
 }
 
 func newWorld(t *testing.T, seed uint64, maria bool) *world {
@@ -283,13 +285,13 @@ func newWorld(t *testing.T, seed uint64, maria bool) *world {
 		if maria {
 			m.UUID = fmt.Sprintf("server-id-%d", i+1)
 		}
-		w.machines, values[keyPrefix+name] = append(w.machines, m), meta.Encode(m.Server)
+		w.machines, values[roster.ServerPrefix+name] = append(w.machines, m), meta.Encode(m.Server)
 		w.members = append(w.members, &member{
 			w: w, name: fmt.Sprintf("n%d", i+1), ahead: w.skew(), elected: make(chan struct{}),
 		})
 	}
 	w.settings, w.source = meta.Settings{Revision: 1, Values: values}, w.machines[0].Server
-	w.records = Read(w.settings)
+	w.records = roster.Read(w.settings)
 	return w
 }
 
@@ -313,7 +315,7 @@ func (w *world) run() {
 	w.locked(func() { w.boot(ctx) })
 	for _, m := range w.members {
 		w.group.Go(func() { _ = m.runner.Run(ctx) })
-		w.group.Go(func() { _ = NewAutomatic(m.runner.rejoiner, m.runner.cfg.Log, w.note).Run(ctx) })
+		w.group.Go(func() { _ = rejoin.NewAutomatic(m.runner.rejoiner, m.runner.cfg.Log, w.note).Run(ctx) })
 		w.repeat(ctx, 5*time.Millisecond, 50*time.Millisecond, func() {
 			m.pull() // first, so that the link learns of a change later than the Runner
 			m.apply()
@@ -470,7 +472,7 @@ func (w *world) fault(ctx context.Context) {
 		w.operate(ctx)
 	case 7:
 		m = w.machines[(slices.Index(w.machines, m)+1)%3] // rather not the source
-		_, _ = n.runner.fleet.Store.Begin(ctx, Switch{To: m.Name, Seconds: 10}, n.clock())
+		_, _ = n.runner.fleet.Store.Begin(ctx, roster.Switch{To: m.Name, Seconds: 10}, n.clock())
 	case 8:
 		w.locked(func() { m.stop(length / 4) })
 	case 9: // the link ends first
@@ -500,7 +502,7 @@ func (w *world) operate(ctx context.Context) {
 	lost := !source.up
 	w.mu.Unlock()
 	if lost {
-		_, _ = leader.runner.fleet.Store.Begin(limit, Switch{Failover: true, Seconds: 60}, leader.clock())
+		_, _ = leader.runner.fleet.Store.Begin(limit, roster.Switch{Failover: true, Seconds: 60}, leader.clock())
 		return
 	}
 	for _, m := range w.machines {
@@ -510,10 +512,7 @@ func (w *world) operate(ctx context.Context) {
 		if !idle {
 			continue
 		}
-		err := leader.parts().attach(limit, m.Name)
-		if err == nil {
-			_ = leader.runner.fleet.Store.attend(limit)
-		}
+		err := leader.parts().Attach(limit, m.Name)
 		if errors.Is(err, mysqlctl.ErrSpared) { // the operator kills the server, and starts it again
 			w.locked(func() {
 				m.crash()
@@ -521,8 +520,8 @@ func (w *world) operate(ctx context.Context) {
 			})
 		}
 		// The operator rebuilds the server.
-		if (errors.Is(err, ErrSurplus) || errors.Is(err, ErrNeedsCopy)) &&
-			leader.runner.fleet.Store.takeOver(limit, m.Server) == nil {
+		if (errors.Is(err, rejoin.ErrSurplus) || errors.Is(err, roster.ErrNeedsCopy)) &&
+			leader.runner.fleet.Store.TakeOver(limit, m.Server) == nil {
 			w.locked(func() {
 				if m.readOnly && w.machine(followedIn(w.settings).Server) != m {
 					m.executed, m.waiting, m.client, m.torn = w.stored, gtid.Set{}, 0, false

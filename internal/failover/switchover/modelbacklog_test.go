@@ -4,6 +4,9 @@ import (
 	"context"
 	"time"
 
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
+	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 )
 
@@ -25,7 +28,9 @@ func (w *world) applySlowly(ctx context.Context, m *machine, every time.Duration
 func (w *world) longBacklog(ctx context.Context, source *machine) {
 	time.Sleep(20 * time.Second)
 	to, m := w.replicas(source, func(*machine) {})[0], w.leader.parts()
-	measure := func() *backlogReport { return m.measureBacklog(ctx, m.polling().look(ctx, to.Server, roleParts)) }
+	measure := func() *verdict.Backlog {
+		return m.MeasureBacklog(ctx, m.Polling().Look(ctx, to.Server, health.Parts))
+	}
 	b := measure()
 	w.expect(b.Transactions > 0 && b.Rate == 0, "an applier that stands: %+v", b)
 	applying, stop := context.WithCancel(ctx)
@@ -37,6 +42,6 @@ func (w *world) longBacklog(ctx context.Context, source *machine) {
 		clear(w.leader.runner.failed) // of earlier switches
 		source.crash()
 	})
-	w.refused(ctx, Switch{To: to.Name, Failover: true, Seconds: 10}, "within 10 s. It goes on replicating")
+	w.refused(ctx, roster.Switch{To: to.Name, Failover: true, Seconds: 10}, "within 10 s. It goes on replicating")
 	w.until("the next attempt chooses the same server", func() bool { return followedIn(w.settings).Server == to.Name })
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/wire"
@@ -35,7 +36,7 @@ func (w *world) candidateScenes() []func(context.Context, *machine) {
 // atWork executes the statements that work changes. done is false for all others.
 func (m *machine) atWork(sql string) (done bool, err error) {
 	has := func(text string) bool { return strings.Contains(sql, text) }
-	current := func() *Switch {
+	current := func() *roster.Switch {
 		sw := m.w.records.Last()
 		return sw
 	}
@@ -53,7 +54,7 @@ func (m *machine) atWork(sql string) (done bool, err error) {
 	case m.backup != "" && strings.HasPrefix(sql, "STOP "):
 		return true, wire.Errorf(3857, "the instance is locked for backup")
 	case m.paused && (has("START REPLICA") || has("START SLAVE")):
-		if sw := current(); !sw.overrules(health.Replication) || sw.To != m.Name {
+		if sw := current(); !sw.Overrules(health.Replication) || sw.To != m.Name {
 			m.w.failed("kingbus starts the stopped applier of %s by itself: %+v", m.Name, sw)
 		}
 		m.paused = false
@@ -85,9 +86,9 @@ func (w *world) expect(holds bool, format string, args ...any) {
 }
 
 // refused runs a switch that must fail with a text.
-func (w *world) refused(ctx context.Context, want Switch, text string) Switch {
+func (w *world) refused(ctx context.Context, want roster.Switch, text string) roster.Switch {
 	sw := w.finish(ctx, want)
-	w.expect(sw.Step == StepFailed && strings.Contains(sw.Error, text), "want a refusal with %q: %+v", text, sw)
+	w.expect(sw.Step == roster.StepFailed && strings.Contains(sw.Error, text), "want a refusal with %q: %+v", text, sw)
 	return sw
 }
 
@@ -104,7 +105,7 @@ func (w *world) oneBackup(ctx context.Context, source *machine) {
 	w.locked(func() { source.quiet = true })
 	time.Sleep(time.Second)
 	w.locked(func() { busy.backup = "backup" })
-	sw := w.refused(ctx, Switch{To: busy.Name, Seconds: 2}, "connection "+instancetest.BackupID)
+	sw := w.refused(ctx, roster.Switch{To: busy.Name, Seconds: 2}, "connection "+instancetest.BackupID)
 	w.expect(len(sw.Took) == 1, "the source was fenced for a blocked server: %+v", sw)
 	w.locked(func() {
 		clear(w.leader.runner.failed) // a failed switch counts for more than a lock
@@ -147,7 +148,7 @@ func (w *world) allBackups(_ context.Context, source *machine) {
 func (w *world) backupInHook(ctx context.Context, source *machine) {
 	none := func(m *machine) { m.backup = "" }
 	w.locked(func() { w.hook = func() { w.replicas(source, func(m *machine) { m.backup = "backup" }) } })
-	w.refused(ctx, Switch{To: w.replicas(source, none)[0].Name, Seconds: 3}, "")
+	w.refused(ctx, roster.Switch{To: w.replicas(source, none)[0].Name, Seconds: 3}, "")
 	w.replicas(source, none)
 	w.locked(source.crash)
 	w.replaced(source, "although a backup begins just before the promotion")
@@ -172,7 +173,7 @@ func (w *world) pausedAndUndone(ctx context.Context, source *machine) {
 	time.Sleep(time.Second)
 	to := w.replicas(source, func(m *machine) { m.work, m.replicating = work{paused: true}, false })[0]
 	w.locked(func() { w.hook = func() { w.locked(func() { source.quiet = false }); time.Sleep(time.Second) } })
-	w.refused(ctx, Switch{To: to.Name, Failover: true, Force: true, Seconds: 5}, string(StepCatchUp))
+	w.refused(ctx, roster.Switch{To: to.Name, Failover: true, Force: true, Seconds: 5}, string(roster.StepCatchUp))
 	w.replicas(source, func(m *machine) { m.paused, w.hook = false, nil })
 }
 
@@ -194,7 +195,7 @@ func (w *world) overruled(ctx context.Context, source *machine) {
 	})
 	time.Sleep(time.Second)
 	began := time.Now()
-	want := Switch{To: to.Name, Failover: true, Seconds: 60}
+	want := roster.Switch{To: to.Name, Failover: true, Seconds: 60}
 	const both = " --despite errant_transactions,replication`"
 	for _, want.Despite = range [][]string{nil, {health.Replication}, {health.ErrantTransactions}} {
 		w.refused(ctx, want, "`kingbus source failover "+to.Name+both)
@@ -210,14 +211,14 @@ func (w *world) overruled(ctx context.Context, source *machine) {
 	}
 	w.locked(func() { to.purged, to.replica = false, true })
 	w.refused(ctx, want, "--despite errant_transactions,hook,replication`")
-	want.Despite = append(want.Despite, hookCode)
+	want.Despite = append(want.Despite, roster.HookCode)
 	w.locked(func() {
 		next := w.members[(slices.Index(w.members, w.leader)+1)%len(w.members)]
 		old := w.leader.cancel
 		w.hook = func() { w.elect(next); old() }
 	})
 	sw := w.finish(ctx, want)
-	w.expect(sw.Step == StepDone && sw.To == to.Name, "the overruled failover has ended as %+v", sw)
+	w.expect(sw.Step == roster.StepDone && sw.To == to.Name, "the overruled failover has ended as %+v", sw)
 	w.replicas(source, func(m *machine) { m.work, m.lags, w.hook, w.hookError = work{}, false, nil, nil })
 }
 
@@ -228,7 +229,7 @@ func (w *world) heldSource(ctx context.Context, source *machine) {
 		source.readOnly, source.decided, source.held = true, true, true
 		w.hook = func() { w.locked(func() { to.backup = "backup" }) }
 	})
-	sw := w.refused(ctx, Switch{To: to.Name, Seconds: 3}, "")
+	sw := w.refused(ctx, roster.Switch{To: to.Name, Seconds: 3}, "")
 	time.Sleep(2 * time.Second) // the leader looks after the source
 	w.locked(func() {
 		if !source.readOnly || len(sw.Took) == 1 {
@@ -243,7 +244,7 @@ func (w *world) lateUnlock(ctx context.Context, source *machine) {
 	var r *Runner
 	w.locked(func() { r = w.leader.runner })
 	for _, m := range []*machine{w.replicas(source, func(*machine) {})[0], source} {
-		sw := &Switch{ID: 1, To: m.Name, Step: StepPromote}
+		sw := &roster.Switch{ID: 1, To: m.Name, Step: roster.StepPromote}
 		if m == source { // with the present switch, the leader has the right to go on
 			sw, _ = r.fleet.Store.Switch()
 		}

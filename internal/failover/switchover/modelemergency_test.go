@@ -1,12 +1,16 @@
 package switchover
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"maps"
 	"strings"
 	"time"
 
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/failover/routing"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
@@ -29,12 +33,12 @@ func (m *machine) runEmergency(sql string) bool {
 
 // outage is a cluster without a majority.
 type outage struct {
-	*Emergency
+	*routing.Emergency
 	w      *world
 	node   *member // the survivor
 	source *machine
 	others []*machine
-	disk   *EmergencyRecord
+	disk   *routing.EmergencyRecord
 	login  error // the result of a login with the account of the link
 }
 
@@ -65,13 +69,13 @@ func (o *outage) cut(cut bool) {
 }
 
 func (o *outage) startNode() {
-	o.Emergency = o.node.parts().Emergency(EmergencyConfig{
+	o.Emergency = o.node.parts().Emergency(routing.EmergencyConfig{
 		Majority: func() (has bool) {
 			o.w.locked(func() { has = !o.node.cut })
 			return has
 		},
 		Login: func(context.Context) error { return o.login }, Record: o.disk, Log: o.w.log,
-		Save: func(r *EmergencyRecord) error {
+		Save: func(r *routing.EmergencyRecord) error {
 			o.disk = r
 			return nil
 		},
@@ -85,13 +89,13 @@ func (o *outage) expect(ok bool, format string, args ...any) {
 }
 
 func (o *outage) refuses(ctx context.Context, why string, ignore ...string) {
-	_, err := o.Begin(ctx, EmergencyRequest{NodesStopped: true, Ignore: ignore})
+	_, err := o.Begin(ctx, routing.EmergencyRequest{NodesStopped: true, Ignore: ignore})
 	o.expect(err != nil && strings.Contains(err.Error(), why) && !o.Open(), "got %v, want %q", err, why)
 }
 
 // begin returns when the source has confirmed commits that kingbus lacks.
 func (o *outage) begin(ctx context.Context) {
-	_, err := o.Begin(ctx, EmergencyRequest{NodesStopped: true})
+	_, err := o.Begin(ctx, routing.EmergencyRequest{NodesStopped: true})
 	o.expect(err == nil && o.Open(), "it does not begin: %v", err)
 	o.w.until("commits in an emergency", func() bool { return !o.w.stored.ContainsSet(o.w.confirmed) })
 }
@@ -99,17 +103,17 @@ func (o *outage) begin(ctx context.Context) {
 // beginFull begins at a source whose waiting commits have taken all connections, except the reserved one.
 func (o *outage) beginFull(ctx context.Context) {
 	o.login = wire.Errorf(wire.ErConCount, "Too many connections")
-	_, err := o.Begin(ctx, EmergencyRequest{NodesStopped: true})
+	_, err := o.Begin(ctx, routing.EmergencyRequest{NodesStopped: true})
 	o.expect(err == nil, "it does not begin at a full source: %v", err)
 	o.expect(!o.Open(), "it forwards before a login has checked the key")
 	o.login = nil
-	o.review(ctx)
+	o.Review(ctx)
 	o.expect(o.Open(), "it does not forward when the source has a free connection")
 }
 
 func (o *outage) refusals(ctx context.Context) {
 	w, other := o.w, o.others[0]
-	_, err := o.Begin(ctx, EmergencyRequest{})
+	_, err := o.Begin(ctx, routing.EmergencyRequest{})
 	o.expect(err != nil, "it begins without a confirmation")
 	w.locked(func() { other.readOnly, other.quiet = false, true })
 	o.refuses(ctx, "is writable, and", other.Name)
@@ -126,8 +130,11 @@ func (o *outage) refusals(ctx context.Context) {
 	o.refuses(ctx, "is read-only")
 	w.locked(func() {
 		o.source.readOnly = false
+		o.node.settings.Revision += 1 << 32 // no other node has it
 		o.node.settings.Values = maps.Clone(o.node.settings.Values)
-		o.node.settings.Values[switchKey] = encodeSwitch(Switch{ID: 1, Failover: true, Step: StepFence})
+		o.node.settings.Values[roster.SwitchKey] = roster.EncodeSwitch(
+			roster.Switch{ID: 1, Failover: true, Step: roster.StepFence},
+		)
 	})
 	o.refuses(ctx, "the next leader continues it")
 }
@@ -138,12 +145,12 @@ func (o *outage) withSurvivor(ctx context.Context) {
 	o.beginFull(ctx)
 	o.begin(ctx)
 	o.startNode()
-	o.review(ctx)
+	o.Review(ctx)
 	o.expect(o.Open(), "it does not outlast a restart")
 	for _, writable := range []bool{true, false} {
 		w.locked(func() { other.readOnly, other.quiet = !writable, writable })
 		time.Sleep(reviewEvery)
-		o.review(ctx)
+		o.Review(ctx)
 		o.expect(!o.Open(), "it goes on after another server has become writable")
 	}
 	o.begin(ctx)
@@ -154,7 +161,7 @@ func (o *outage) withSurvivor(ctx context.Context) {
 		o.source.crash()
 		o.cut(false)
 	})
-	o.review(ctx)
+	o.Review(ctx)
 	o.expect(!o.Open() && o.disk == nil, "the node goes on after the return of a leader")
 	o.resumeFailover()
 	o.end()
@@ -170,7 +177,7 @@ func (o *outage) withoutSurvivor(ctx context.Context) {
 	o.resumeFailover()
 	o.w.locked(func() { // a new leader finds the marks without a failover, too
 		o.source.start()
-		o.set(emergencyKey, nil)
+		o.set(roster.EmergencyKey, nil)
 		o.w.boot(ctx)
 	})
 	o.blocked("at a new leader")
@@ -181,8 +188,7 @@ func (o *outage) withoutSurvivor(ctx context.Context) {
 func (o *outage) sourceReturns(context.Context) {
 	crashed := func() bool {
 		time.Sleep(decideTime)
-		own := o.node.monitor.report()
-		return own != nil && own.Crash
+		return bytes.Contains(o.node.reports.Own(), []byte(`"crash":true`))
 	}
 	o.w.locked(o.source.crash)
 	o.expect(crashed(), "the survivor has not seen the crash")
@@ -195,13 +201,14 @@ func (o *outage) set(key string, value json.RawMessage) {
 	values := maps.Clone(o.w.settings.Values)
 	values[key] = value
 	o.w.settings = meta.Settings{Revision: o.w.settings.Revision + 1, Values: values}
+	o.w.records = roster.Read(o.w.settings)
 }
 
 // resumeFailover continues a failover of which the survivor knew nothing. world.opens finds a promotion.
 func (o *outage) resumeFailover() {
 	o.w.locked(func() {
-		o.set(switchKey, encodeSwitch(Switch{
-			ID: o.w.rng.Uint64(), Failover: true, Automatic: true, Step: StepCatchUp, SemiSync: true,
+		o.set(roster.SwitchKey, roster.EncodeSwitch(roster.Switch{
+			ID: o.w.rng.Uint64(), Failover: true, Automatic: true, Step: roster.StepCatchUp, SemiSync: true,
 			From: o.source.Name, To: o.others[0].Name, Started: o.w.leader.clock(), Seconds: 60,
 		}))
 	})
@@ -224,9 +231,10 @@ func (o *outage) end() {
 		s.semiSync, s.slowUntil = true, time.Now().Add(decideTime+time.Second)
 	})
 	o.blocked("before kingbus has the commits")
-	w.locked(func() { s.timesOut, s.slowUntil = true, time.Now().Add(slowTime) })
-	time.Sleep(slowTime)
+	w.locked(func() { s.timesOut, s.slowUntil = true, time.Now().Add(fleet.SlowTime) })
+	time.Sleep(fleet.SlowTime)
 	o.blocked("with a timeout")
 	w.locked(func() { s.timesOut = false })
-	w.until("the emergency ends", func() bool { return w.settings.Values[emergencyKey] == nil && !o.others[0].marked })
+	w.until("the emergency ends",
+		func() bool { return w.settings.Values[roster.EmergencyKey] == nil && !o.others[0].marked })
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
@@ -47,7 +49,7 @@ func (w *world) ending(ctx context.Context) {
 	closed := source.closed
 	w.mu.Unlock()
 	time.Sleep(10 * time.Second) // applications commit meanwhile
-	if sw := w.finish(ctx, Switch{To: good.Name, Seconds: 10}); sw.Step != StepFailed {
+	if sw := w.finish(ctx, roster.Switch{To: good.Name, Seconds: 10}); sw.Step != roster.StepFailed {
 		w.locked(func() { w.failed("a switch to a server that lags has ended as %+v", sw) })
 	}
 	w.locked(func() {
@@ -61,7 +63,7 @@ func (w *world) ending(ctx context.Context) {
 	})
 	const attempts = 3
 	for range attempts {
-		if sw := w.finish(ctx, Switch{Failover: true, Seconds: 60}); sw.Step == StepDone {
+		if sw := w.finish(ctx, roster.Switch{Failover: true, Seconds: 60}); sw.Step == roster.StepDone {
 			break
 		}
 	}
@@ -136,9 +138,9 @@ func (w *world) change(ctx context.Context, with trouble) {
 	w.mu.Lock()
 	source, others := w.rebuilt()
 	leader, which := w.leader, 1+w.rng.IntN(2)
-	want := Switch{To: others[0].Name, Seconds: 10}
+	want := roster.Switch{To: others[0].Name, Seconds: 10}
 	if with == cutOff || with == dies || with == newLeader {
-		want = Switch{Failover: true, Seconds: 60}
+		want = roster.Switch{Failover: true, Seconds: 60}
 		for _, n := range w.members {
 			source.cut[n] = with != newLeader || n == leader
 		}
@@ -185,7 +187,7 @@ func (w *world) rejoinLate(ctx context.Context, leader *member, m *machine, whic
 		}
 		return c, err
 	}
-	_ = NewRejoiner(&own, nil).attach(ctx, m.Name)
+	_ = rejoin.NewRejoiner(&own, nil).Attach(ctx, m.Name)
 }
 
 // replaceLeader elects another leader while a failover fences the source. The new leader still reaches the
@@ -197,7 +199,7 @@ func (w *world) replaceLeader() {
 		sw := w.records.Last()
 		next := (slices.Index(w.members, w.leader) + 1) % len(w.members)
 		w.mu.Unlock()
-		if sw != nil && sw.Failover && sw.Step == StepFence {
+		if sw != nil && sw.Failover && sw.Step == roster.StepFence {
 			w.elect(w.members[next])
 			return
 		}
@@ -205,19 +207,19 @@ func (w *world) replaceLeader() {
 }
 
 // finish starts a switch, and waits for its end.
-func (w *world) finish(ctx context.Context, want Switch) Switch {
+func (w *world) finish(ctx context.Context, want roster.Switch) roster.Switch {
 	w.mu.Lock()
 	leader := w.leader
 	w.mu.Unlock()
 	_, err := leader.runner.fleet.Store.Begin(ctx, want, leader.clock())
 	for late := time.Now().Add(10 * time.Minute); err == nil && time.Now().Before(late); time.Sleep(resultTime / 2) {
-		var sw *Switch
+		var sw *roster.Switch
 		if sw, err = leader.runner.fleet.Store.Switch(); err == nil && sw.Ended() {
 			return *sw
 		}
 	}
 	w.locked(func() { w.failed("the switch %+v does not end: %w", want, errors.Join(err)) })
-	return Switch{}
+	return roster.Switch{}
 }
 
 // flush runs FLUSH PRIVILEGES, which even a read-only server writes to its binlog.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 )
 
 // lateFence: a server accepts writes after a failed promotion, and a commit waits there. Its fence
@@ -47,9 +49,9 @@ func (w *world) overtake(ctx context.Context, text string, prepare, promoted fun
 	time.Sleep(time.Second)
 	w.locked(func() { prepare(m) })
 	switchover := sync.OnceFunc(func() {
-		sw := w.finish(ctx, Switch{To: m.Name, Seconds: 10})
+		sw := w.finish(ctx, roster.Switch{To: m.Name, Seconds: 10})
 		w.locked(func() {
-			if sw.Step != StepDone {
+			if sw.Step != roster.StepDone {
 				w.failed("the switchover beside a fence has ended as %+v", sw)
 			}
 			promoted(m)
@@ -67,6 +69,6 @@ func (w *world) overtake(ctx context.Context, text string, prepare, promoted fun
 		}
 		return c, err
 	}
-	_ = NewRejoiner(&own, nil).attach(ctx, m.Name) // it fails, because the server is the source by then
-	time.Sleep(time.Second)                        // the last statement of the fence arrives
+	_ = rejoin.NewRejoiner(&own, nil).Attach(ctx, m.Name) // it fails, because the server is the source by then
+	time.Sleep(time.Second)                               // the last statement of the fence arrives
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 )
 
@@ -63,7 +64,7 @@ func (w *world) repair(ctx context.Context) (source *machine) {
 		source, _ = w.rebuilt()
 		leader = w.leader
 	})
-	if err := leader.runner.fleet.Store.attend(ctx); err != nil {
+	if err := leader.runner.fleet.Store.Attend(ctx); err != nil {
 		w.locked(func() { w.failed("%w", err) })
 	}
 	w.until("the source works, and all nodes watch it", func() bool {
@@ -78,7 +79,7 @@ func (w *world) repair(ctx context.Context) (source *machine) {
 func (w *world) replaced(source *machine, when string) {
 	w.until("a failover "+when, func() bool {
 		sw := w.records.Last()
-		return sw.Automatic && sw.Step == StepDone && sw.From == source.Name
+		return sw.Automatic && sw.Step == roster.StepDone && sw.From == source.Name
 	})
 }
 
@@ -217,7 +218,10 @@ func (w *world) fullDisk(ctx context.Context, source *machine) {
 		}
 	}
 	for _, force := range []bool{false, true} {
-		if sw := w.finish(ctx, Switch{Failover: true, Force: force, Seconds: 60}); (sw.Step == StepDone) != force {
+		if sw := w.finish(
+			ctx,
+			roster.Switch{Failover: true, Force: force, Seconds: 60},
+		); (sw.Step == roster.StepDone) != force {
 			w.locked(func() { w.failed("the failover of a source with a full disk has ended as %+v", sw) })
 		}
 	}

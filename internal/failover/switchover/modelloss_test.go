@@ -3,6 +3,7 @@ package switchover
 import (
 	"time"
 
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 )
@@ -22,7 +23,7 @@ type alone struct {
 // without kingbus. Only an operator's failover may lose any of them. An automatic failover may lose
 // commits that have timed out, unless the verdict said that nothing is lost. It must not leave a
 // second server that confirms writes.
-func (w *world) replaces(m *machine, sw *Switch) {
+func (w *world) replaces(m *machine, sw *roster.Switch) {
 	from := w.machine(sw.From)
 	had := from.alone
 	from.alone, m.alone = alone{}, alone{}
@@ -91,13 +92,15 @@ func (m *machine) stop(down time.Duration) {
 	sw := w.records.Last()
 	switching := sw != nil && !sw.Ended()
 	if !m.up || m.stopping || followedIn(w.settings).Server != m.Name ||
-		switching && (!sw.Failover || sw.Step != StepCheck && sw.Step != StepFence && sw.Step != StepCatchUp) {
+		switching &&
+			(!sw.Failover ||
+				sw.Step != roster.StepCheck && sw.Step != roster.StepFence && sw.Step != roster.StepCatchUp) {
 		return
 	}
 	cause := &m.alone.excepted
 	if w.maria {
 		m.tell(verdict.EndUnknown)
-	} else if m.tell(verdict.EndShutdown) && (!switching || sw.Step == StepCheck) {
+	} else if m.tell(verdict.EndShutdown) && (!switching || sw.Step == roster.StepCheck) {
 		cause = &m.alone.stopped
 	}
 	m.stopping = true

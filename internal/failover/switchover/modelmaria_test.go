@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 )
@@ -163,7 +164,7 @@ func (m *machine) changeMaria(sql string, clock time.Time) error {
 		counted(1)
 		own := plus(m.executed, m.waiting).Subtract(m.w.stored).Subtract(m.w.flushed)
 		sw := m.w.records.Last()
-		if m.w.eager && !own.IsEmpty() && (sw == nil || sw.Step != StepUndo) { // as in change
+		if m.w.eager && !own.IsEmpty() && (sw == nil || sw.Step != roster.StepUndo) { // as in change
 			m.w.failed("%s becomes a replica with the transactions %s, which kingbus lacks", m.Name, own)
 		}
 	default:

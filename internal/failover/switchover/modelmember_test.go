@@ -11,7 +11,10 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/detect"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
@@ -31,7 +34,7 @@ type member struct {
 	disk   vfs.FS
 
 	// What a restart replaces: see boot.
-	monitor *Monitor
+	monitor *detect.Monitor
 	reports *meta.Reports
 	halt    context.CancelFunc
 
@@ -53,9 +56,9 @@ type member struct {
 	// that the source's side has closed the connection without a word.
 	unlinked time.Time
 	closed   bool
-	said     ReachReport // its report about the source
-	drained  time.Time   // see Link
-	heard    bool        // another member reports a link
+	said     detect.ReachReport // its report about the source
+	drained  time.Time          // see Link
+	heard    bool               // another member reports a link
 }
 
 // pollEvery is no divisor of a second. Otherwise, a poll and a time limit could end at the same time,
@@ -181,34 +184,34 @@ func (m *member) watch(ctx context.Context) {
 	w.mu.Lock()
 	m.heard = !m.cut && w.leader != m && w.leader.linked != nil
 	s := w.machine(followedIn(m.settings).Server)
-	m.said = ReachReport{Silent: s.refuses(m) || s.cut[m], Refused: s.refuses(m)}
+	m.said = detect.ReachReport{Silent: s.refuses(m) || s.cut[m], Refused: s.refuses(m)}
 	if s.standby == m {
-		m.said = ReachReport{Reaches: new(true), Locked: true}
+		m.said = detect.ReachReport{Reaches: new(true), Locked: true}
 	}
 	address := s.Address()
 	if w.noProxy {
-		address, m.said = "proxy:3306", ReachReport{Silent: true, Refused: true}
+		address, m.said = "proxy:3306", detect.ReachReport{Silent: true, Refused: true}
 	}
 	leads := m.leads != nil && m.leads.Err() == nil
-	e := evidence{linked: m.linked != nil, since: time.Since(m.unlinked), closed: m.closed && m.said.Refused}
+	e := detect.Evidence{Linked: m.linked != nil, Since: time.Since(m.unlinked), Closed: m.closed && m.said.Refused}
 	var members []cluster.MemberStatus
-	reports := map[string]*ReachReport{}
+	reports := map[string]*detect.ReachReport{}
 	for _, other := range w.members { // the reports of the others may arrive late
 		members = append(members, cluster.MemberStatus{Member: cluster.Member{Name: other.name}, Self: other == m})
 		reports[other.name] = &other.said
 	}
-	e.count(members, reports, m.said)
-	begin := leads && m.said.Silent && !followedIn(m.settings).Stopped && e.lost()
+	e.Count(members, reports, m.said)
+	begin := leads && m.said.Silent && !followedIn(m.settings).Stopped && e.Lost()
 	monitor, refused := m.monitor, m.said.Refused
 	w.mu.Unlock()
-	if !begin || monitor.alive(ctx, &lifeCheck{}, address, refused) != nil {
+	if !begin || monitor.Alive(ctx, &detect.LifeCheck{}, address, refused) != nil {
 		return
 	}
-	last, err := m.runner.fleet.Now().unattended()
-	if err != nil || !mayFailOver(last, m.clock()) || m.objection() != nil {
+	last, err := m.runner.fleet.Now().Unattended()
+	if err != nil || !detect.MayFailOver(last, m.clock()) || m.objection() != nil {
 		return
 	}
-	_, _ = m.runner.fleet.Store.Begin(ctx, Switch{Failover: true, Automatic: true, Seconds: 60}, m.clock())
+	_, _ = m.runner.fleet.Store.Begin(ctx, roster.Switch{Failover: true, Automatic: true, Seconds: 60}, m.clock())
 }
 
 // address returns host:port of the server that the cluster should follow.
@@ -262,25 +265,25 @@ func (m *member) newRunner() *Runner {
 			}
 		},
 	}
-	r := NewRunner(configOf(NewFleet(m, host, m.w.dial(m, "runner")), engine{m}, m.w.log.With("node", m.name)))
+	r := NewRunner(configOf(fleet.New(m, host, m.w.dial(m, "runner")), engine{m}, m.w.log.With("node", m.name)))
 	r.cfg.Objection, r.cfg.Former, r.cfg.Note, r.now = m.objection, m.former, m.w.note, m.clock
 	return r
 }
 
-func (m *member) link() Link {
+func (m *member) link() fleet.Link {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
-	l := Link{Stopped: followedIn(m.settings).Stopped, Followed: m.heard && m.w.leader != m, Drained: m.drained}
+	l := fleet.Link{Stopped: followedIn(m.settings).Stopped, Followed: m.heard && m.w.leader != m, Drained: m.drained}
 	if m.linked != nil {
 		l.Since, l.Followed, l.Guarantee = m.since, true, m.linked.guarantee()
 	}
 	return l
 }
 
-func (m *member) hook(_ context.Context, event string, _ Switch) (err error) {
+func (m *member) hook(_ context.Context, event string, _ roster.Switch) (err error) {
 	var hook func()
 	m.w.locked(func() { hook, err = m.w.hook, m.w.hookError })
-	if hook != nil && event == EventBefore {
+	if hook != nil && event == fleet.EventBefore {
 		hook()
 	}
 	return err
@@ -442,7 +445,7 @@ func (m *member) commit(revision uint64, values map[string]json.RawMessage) erro
 		}
 	}
 	w.settings = meta.Settings{Revision: revision + 1, Values: next}
-	w.records = Read(w.settings)
+	w.records = roster.Read(w.settings)
 	m.applyLocked()
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"time"
 
+	"kingbus/internal/failover/detect"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
@@ -30,14 +32,12 @@ func (m *member) boot(ctx context.Context) {
 		m.disk = memfs.New(m.w.seed)
 	}
 	m.linked, m.unlinked, m.drained = nil, time.Now(), time.Time{}
-	m.closed, m.heard, m.said, m.reports = false, false, ReachReport{}, &meta.Reports{}
-	monitor := NewMonitor(MonitorConfig{
-		Fleet: NewFleet(m, m.runner.fleet.Host, m.dialSteady), Attempt: m.runner.cfg.Attempt,
+	m.closed, m.heard, m.said, m.reports = false, false, detect.ReachReport{}, &meta.Reports{}
+	monitor := detect.NewMonitor(detect.MonitorConfig{
+		Fleet: fleet.New(m, m.runner.fleet.Host, m.dialSteady), Attempt: m.runner.cfg.Attempt,
 		Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,
-		FS: m.disk, Dir: "/",
+		FS: m.disk, Dir: "/", Watchdog: m.watchdog, Every: monitorEvery,
 	})
-	monitor.watchdog = m.watchdog
-	monitor.every = monitorEvery
 	life, halt := context.WithCancel(ctx)
 	m.monitor, m.halt = monitor, halt
 	m.w.group.Go(func() { _ = monitor.Run(life) })
@@ -70,7 +70,7 @@ func (m *member) report() {
 
 // objection asks the Monitor. It records the verdict if there is no objection.
 func (m *member) objection() error {
-	var monitor *Monitor
+	var monitor *detect.Monitor
 	m.w.locked(func() { monitor = m.monitor })
 	if err := monitor.Objection(); err != nil {
 		return err
@@ -86,7 +86,7 @@ type session struct {
 	ended chan verdict.Ending
 }
 
-func (m *member) watchdog(ctx context.Context, server mysqlctl.Server) (watchdog, bool, error) {
+func (m *member) watchdog(ctx context.Context, server mysqlctl.Server) (detect.Watchdog, bool, error) {
 	m.awake()
 	c, err := m.w.dial(m, "watchdog")(ctx, server)
 	if err != nil {

@@ -8,8 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/failover/routing"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
@@ -54,8 +57,9 @@ func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 	} {
 		scenes = append(scenes, func(ctx context.Context, source *machine) {
 			n, full := w.follower(), new(atomic.Bool)
-			gate, run := primaryproxy.NewGate(w.log, n.parts().Prover(ProverConfig{
-				Address: source.Address(), Log: w.log,
+			gate, run := primaryproxy.NewGate(w.log, n.parts().Prover(routing.ProverConfig{
+				Address: source.Address(),
+				Log:     w.log,
 				Dial: func(ctx context.Context) (mysqlctl.Conn, error) {
 					if full.Load() {
 						return mysqlctl.Conn{}, wire.Errorf(wire.ErConCount, "Too many connections")
@@ -63,7 +67,9 @@ func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 					c, err := n.dialSteady(ctx, source.Server)
 					return mysqlctl.Conn{Client: c}, err
 				},
-				Leader: func(context.Context) (Stored, error) { return StoredIn(w.leader.Status()), nil },
+				Leader: func(context.Context) (routing.Stored, error) {
+					return routing.StoredIn(w.leader.Status()), nil
+				},
 			}))
 			w.group.Go(run)
 			defer gate.Close()
@@ -77,7 +83,8 @@ func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 			time.Sleep(time.Second)
 			scene(p, ctx)
 			w.locked(func() { source.quiet = false })
-			n.monitor.port.Store(nil)
+			n.monitor.NotePort(primaryproxy.Checks{Forwards: true}, false) // this ends a refusal
+			n.monitor.NotePort(primaryproxy.Checks{}, false)
 			n.report()
 		})
 	}
@@ -150,7 +157,7 @@ func (p port) noLink(context.Context) {
 func (p port) replacedSource(ctx context.Context) {
 	p.w.locked(func() { p.node.cut, p.source.cut[p.w.leader] = true, true })
 	p.begin()
-	p.w.finish(ctx, Switch{Failover: true, Seconds: 60})
+	p.w.finish(ctx, roster.Switch{Failover: true, Seconds: 60})
 	p.w.locked(func() { p.source.readOnly, p.source.semiSync = true, false })
 	p.cancel(false, "at a replaced source")
 }
@@ -178,7 +185,7 @@ func (p port) noSession(context.Context) {
 
 // claimed lets the node report its port. It returns whether the leader then says that nothing is lost.
 func (p port) claimed() bool {
-	var own, leader *Monitor
+	var own, leader *detect.Monitor
 	p.w.locked(func() { own, leader = p.node.monitor, p.w.leader.monitor })
 	own.NotePort(p.gate.Checks(), false)
 	p.node.report()

@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/seed"
@@ -38,7 +38,7 @@ func TestModelRejoin(t *testing.T) {
 
 func (w *world) rejoinScenes(ctx context.Context) {
 	w.locked(func() { w.machines[0].quiet = true })
-	w.finish(ctx, Switch{To: "db2", Seconds: 10})
+	w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 	scenes := []func(context.Context, *machine){
 		w.onlyClean, w.unseenCrash, w.afterBypass, w.writtenAfterStart, w.detached, w.reloaded, w.failedRewind,
 		w.powerLoss,
@@ -80,7 +80,7 @@ func (w *world) lose(source *machine, ending verdict.Ending) {
 
 func (w *world) rejoined(m *machine) {
 	w.until(m.Name+" rejoins", func() bool {
-		return m.replicating && w.stored.ContainsSet(m.executed) && w.settings.Values[formerPrefix+m.Name] == nil
+		return m.replicating && w.stored.ContainsSet(m.executed) && w.settings.Values[roster.FormerPrefix+m.Name] == nil
 	})
 }
 
@@ -113,13 +113,13 @@ func (w *world) killAt(ctx context.Context, old *machine, point, victim string) 
 				w.group.Go(func() { w.elect(next) })
 			case "source":
 				source.crash()
-				w.group.Go(func() { w.finish(ctx, Switch{Failover: true, Seconds: 60}) })
+				w.group.Go(func() { w.finish(ctx, roster.Switch{Failover: true, Seconds: 60}) })
 			}
 		}
 		old.start()
 	})
 	w.rejoined(old)
-	last, _ := Read(next.Settings()).unattended()
+	last, _ := roster.Read(next.Settings()).Unattended()
 	w.expect(last.Automatic || victim == "source", "an automatic rejoin counts as an operator's attention")
 	w.until("the interruption at "+point, func() bool { return w.interrupt == nil })
 }
@@ -137,7 +137,7 @@ func (w *world) onlyClean(ctx context.Context, old *machine) {
 		w.left(ctx, old, "finding accept mariadb_rewind")
 	}
 	w.setRejoin(ctx, variable.RejoinRewind)
-	w.until("the rewind begins", func() bool { return w.records.lastRewind(old.Server) != 0 })
+	w.until("the rewind begins", func() bool { return w.records.LastRewind(old.Server) != 0 })
 	err := w.others()[0].parts().Attach(ctx, old.Name)
 	w.expect(err == nil, "a rejoin during the rewind: %v", err)
 	w.rejoined(old)
@@ -217,10 +217,10 @@ func (w *world) failedRewind(ctx context.Context, old *machine) {
 	renamed.Name, renamed.Host = "other", "alias"
 	w.expect(m.Store.Now().Barred(renamed) != nil, "another name ends the bar")
 	w.expect(m.Unreadable("alias:1", func() (string, error) { return old.UUID, nil }) != nil, "it gets reads")
-	w.expect(checkFollowed(m.Store.Now(), meta.Encode(old.Server)) != nil, "kingbus can follow it")
-	w.expect(errors.Is(m.Attach(ctx, old.Name), ErrNeedsCopy), "it can be attached")
+	w.expect(m.Store.Now().Gate(health.BlocksFollowing, old.Server, roster.Observed{}) != nil, "kingbus can follow it")
+	w.expect(errors.Is(m.Attach(ctx, old.Name), roster.ErrNeedsCopy), "it can be attached")
 	despite := []string{health.Replication, health.ErrantTransactions}
-	for _, want := range []Switch{{}, {Promoted: true}, {Failover: true, Force: true, Despite: despite}} {
+	for _, want := range []roster.Switch{{}, {Promoted: true}, {Failover: true, Force: true, Despite: despite}} {
 		want.To, want.Seconds = old.Name, 10
 		w.refused(ctx, want, failed)
 	}

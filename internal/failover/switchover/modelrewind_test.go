@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
@@ -39,7 +42,7 @@ func (e engine) Reverse(
 		if lost := p.Errant.Intersect(plus(e.w.confirmed, m.unaided)); rewind.Automatic && !lost.IsEmpty() {
 			e.w.failed("kingbus rewinds the confirmed transactions %s of %s", lost, m.Name)
 		}
-		if e.w.settings.Values[savedKey(rewind.ID)] == nil || !m.readOnly {
+		if e.w.settings.Values[fmt.Sprint(formats.RewindFilePrefix, rewind.ID)] == nil || !m.readOnly {
 			e.w.failed("%s is rewound while it is writable, or before its transactions are saved", m.Name)
 		}
 		m.torn, m.replica, m.replicating = true, false, false
@@ -111,6 +114,8 @@ func (m *machine) checkWhole(action string) {
 	}
 }
 
+const erCommandFailed = 1220
+
 func fileName(index int) string { return fmt.Sprintf("binlog.%06d", index+1) }
 
 // runRewind executes the statements around a rewind.
@@ -132,8 +137,8 @@ func (m *machine) runRewind(sql string) (done bool, columns []string, rows [][]s
 	return true, make([]string, 6), [][]string{{"", "", "Previous_gtids", "", "", before[number-1].String()}}, nil
 }
 
-func (m *member) former() storedFormer {
-	var monitor *Monitor
+func (m *member) former() roster.Former {
+	var monitor *detect.Monitor
 	m.w.locked(func() { monitor = m.monitor })
 	return monitor.Former()
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
@@ -326,7 +327,7 @@ func (m *machine) change(sql string, clock time.Time) error {
 		own := plus(m.executed, m.waiting).Subtract(m.w.stored).Subtract(m.w.flushed)
 		sw := m.w.records.Last()
 		// The step "undo" does not look for them, and its statements may arrive after it while there are faults.
-		if m.w.eager && !own.IsEmpty() && (sw == nil || sw.Step != StepUndo) {
+		if m.w.eager && !own.IsEmpty() && (sw == nil || sw.Step != roster.StepUndo) {
 			m.w.failed("%s becomes a replica with the transactions %s, which kingbus lacks", m.Name, own)
 		}
 	case has("source_enabled = ON"):

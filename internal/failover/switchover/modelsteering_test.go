@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -49,7 +50,7 @@ func (w *world) excluded(ctx context.Context, source *machine) {
 	for _, m := range others {
 		w.prioritize(ctx, m, mysqlctl.Never)
 	}
-	w.refused(ctx, Switch{To: others[0].Name, Seconds: 2}, "priority is never")
+	w.refused(ctx, roster.Switch{To: others[0].Name, Seconds: 2}, "priority is never")
 	w.locked(source.crash)
 	time.Sleep(decideTime)
 	w.prioritize(ctx, others[1], "")
@@ -61,7 +62,7 @@ func (w *world) excluded(ctx context.Context, source *machine) {
 func (w *world) excludedInHook(ctx context.Context, source *machine) {
 	to := w.replicas(source, func(*machine) {})[0]
 	w.locked(func() { w.hook = func() { w.prioritize(ctx, to, mysqlctl.Never) } })
-	w.refused(ctx, Switch{To: to.Name, Seconds: 10}, "set to never")
+	w.refused(ctx, roster.Switch{To: to.Name, Seconds: 10}, "set to never")
 	w.locked(func() { w.hook = nil })
 	w.prioritize(ctx, to, "")
 }
@@ -69,7 +70,7 @@ func (w *world) excludedInHook(ctx context.Context, source *machine) {
 // pausedFailover: a pause outlasts a change of the leader, and ends by itself.
 func (w *world) pausedFailover(ctx context.Context, source *machine) {
 	const length = 3 * decideTime
-	err := w.leading().runner.fleet.Store.Put(ctx, PauseKey, meta.Encode(storedPause{"id", length}))
+	err := w.leading().runner.fleet.Store.Put(ctx, roster.PauseKey, meta.Encode(roster.Pause{"id", length}))
 	w.expect(err == nil, "the pause: %v", err)
 	w.locked(source.crash)
 	for _, n := range w.members {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/variable"
@@ -78,12 +80,13 @@ func (m *machine) runSyncs(sql string) (done bool, columns []string, rows [][]st
 // verifyCrashed acts as an operator, who repairs the servers that kingbus names, and accepts their finding.
 func (w *world) verifyCrashed(ctx context.Context, leader *member) {
 	for _, m := range w.machines {
-		ask, done := leader.runner.fleet.asking(0)
-		id, err := ask.crashOf(ctx, m.Server)
+		ask, done := leader.runner.fleet.Asking(0)
+		id, err := ask.CrashOf(ctx, m.Server)
 		done()
 		if err == nil && id != "" {
 			w.locked(func() { m.corrupt = false })
-			_ = leader.runner.fleet.Store.Accept(ctx, health.Findings{health.Crashed(m.Name, id, w.maria)}) // it is repeated
+			_ = leader.runner.fleet.Store.Accept(ctx,
+				health.Findings{health.Crashed(m.Name, id, w.maria)}) // it is repeated
 		}
 	}
 }
@@ -114,7 +117,8 @@ func (w *world) syncScenes(ctx context.Context) {
 		w.longBacklog, w.sourceReturns, w.otherCandidate, w.lastServer, w.mayNotSkip,
 	}
 	for _, point := range []string{
-		"trial", "token", "start time", "skip", "applied", string(StepFence), string(StepCatchUp), string(StepPromote),
+		"trial", "token", "start time", "skip", "applied",
+		string(roster.StepFence), string(roster.StepCatchUp), string(roster.StepPromote),
 		"restore", "redo", "binlog",
 	} {
 		for _, fault := range []func(*machine){powerCycle, w.killLeader} {
@@ -128,7 +132,7 @@ func (w *world) syncScenes(ctx context.Context) {
 func (w *world) withBacklog(ctx context.Context, scenes ...func(context.Context, *machine)) {
 	w.setRejoin(ctx, variable.RejoinOff) // repair replaces the data of a former source, which would break its rewind
 	w.locked(func() { w.machines[0].quiet = true })
-	w.finish(ctx, Switch{To: "db2", Seconds: 10})
+	w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 	w.locked(func() { w.machines[0].quiet = false })
 	for _, scene := range scenes {
 		source := w.repair(ctx)
@@ -191,8 +195,8 @@ func (w *world) hurried(source *machine, point string, fault func(*machine)) {
 	time.Sleep(time.Second)
 	w.replicas(source, func(m *machine) { m.lags = false })
 	time.Sleep(decideTime)
-	if sw, _ := w.leader.runner.fleet.Store.Switch(); sw.Step == StepFailed { // the next attempt depends on the clocks
-		w.finish(context.Background(), Switch{Failover: true, Seconds: 60})
+	if w.leader.runner.fleet.Now().Last().Step == roster.StepFailed { // the next attempt depends on the clocks
+		w.finish(context.Background(), roster.Switch{Failover: true, Seconds: 60})
 	}
 	w.until("a failover after a fault at "+point, func() bool { return followedIn(w.settings).Server != source.Name })
 }
@@ -218,7 +222,8 @@ func (w *world) sourceReturns(_ context.Context, source *machine) {
 // otherCandidate: the first server syncs again while a failover waits for the one that an operator has named.
 func (w *world) otherCandidate(ctx context.Context, source *machine) {
 	to, other := w.skipping(source)
-	_, err := w.leader.runner.fleet.Store.Begin(ctx, Switch{To: other.Name, Failover: true, Seconds: 600}, w.leader.clock())
+	_, err := w.leader.runner.fleet.Store.Begin(ctx, roster.Switch{To: other.Name, Failover: true, Seconds: 600},
+		w.leader.clock())
 	w.expect(err == nil, "%v", err)
 	w.until("the servers change places", func() bool { return !to.skips && other.skips })
 }
@@ -233,15 +238,16 @@ func (w *world) lastServer(ctx context.Context, source *machine) {
 		powerCycle(to)
 	})
 	time.Sleep(decideTime)
-	want := Switch{To: to.Name, Failover: true, Seconds: 60}
+	want := roster.Switch{To: to.Name, Failover: true, Seconds: 60}
 	w.refused(ctx, want, "`kingbus finding accept crashed_unsynced "+to.Name+"`")
 	m := w.leader.parts()
-	l := m.polling().look(ctx, to.Server, health.Parts)
-	err := m.polling().judgeDonor(ctx, &l, l)
-	w.expect(err != nil && l.Findings.With(health.BlocksCopy).Contains(health.CrashedUnsynced), "as a donor: %v", err)
+	l := m.Polling().Look(ctx, to.Server, health.Parts)
+	l.Name = "recipient"
+	_, err := m.Polling().Donor(ctx, l, []mysqlctl.Server{to.Server})
+	w.expect(strings.Contains(fmt.Sprint(err), "accept "+health.CrashedUnsynced), "as a donor: %v", err)
 	w.verifyCrashed(ctx, w.leader)
 	sw := w.finish(ctx, want)
-	w.expect(sw.Step == StepDone, "after the verification: %+v", sw)
+	w.expect(sw.Step == roster.StepDone, "after the verification: %+v", sw)
 }
 
 // mayNotSkip: without the privilege, the failover waits, and records nothing.

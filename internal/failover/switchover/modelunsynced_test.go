@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/need"
@@ -40,7 +41,7 @@ func (w *world) removedChoice(ctx context.Context, source *machine) {
 	to, other := w.skipping(source)
 	r := w.leader.runner
 	m := r.parts()
-	chosen := m.polling().look(ctx, to.Server, roleParts)
+	chosen := m.Polling().Look(ctx, to.Server, health.Parts)
 	w.expect(m.Remove(ctx, to.Name) == nil, "the server stays managed")
 	w.until("the failover waits for the other server", func() bool { return other.skips })
 	sw, _ := m.Switch()
@@ -59,11 +60,11 @@ func (w *world) restartedChoice(ctx context.Context, source *machine) {
 	_, other := w.skipping(source)
 	r := w.leader.runner
 	m := r.parts()
-	key := startedPrefix + other.Name
+	key := roster.StartedPrefix + other.Name
 	w.expect(m.Put(ctx, key, nil) == nil, "the old result stays")
 	w.locked(func() { powerCycle(other) })
 	sw, _ := m.Switch()
-	r.skipSyncs(ctx, sw, m.polling().look(ctx, other.Server, roleParts), m.Stream.Status().Executed)
+	r.skipSyncs(ctx, sw, m.Polling().Look(ctx, other.Server, health.Parts), m.Stream.Status().Executed)
 	w.expect(m.Stream.Settings().Values[key] != nil, "the configuration of %s was not checked", other.Name)
 	w.locked(source.start)
 }
@@ -96,7 +97,7 @@ func (w *world) crashedIsPromoted(ctx context.Context, source *machine) {
 	w.locked(func() { source.quiet, to.quiet, to.lags = true, true, false })
 	time.Sleep(time.Second)
 	w.locked(func() { to.readOnly = false })
-	err := w.leader.runner.promoted(ctx, &Switch{}, to.Server)
+	err := w.leader.runner.promoted(ctx, &roster.Switch{}, to.Server)
 	w.expect(err != nil && strings.Contains(err.Error(), "accept "+health.CrashedUnsynced), "got %v", err)
 	w.locked(func() { to.readOnly = true })
 }
@@ -106,10 +107,10 @@ func (w *world) crashedIsCopied(ctx context.Context, source *machine) {
 	to := w.crashed(source)
 	var copied gtid.Set
 	w.locked(func() { copied = source.executed })
-	err := w.leader.parts().noteCopy(ctx, copyPlan{to: to.Server, copied: copied})
+	err := w.leader.parts().NoteCopy(ctx, to.Server, copied)
 	w.expect(err == nil, "%v", err)
 	time.Sleep(decideTime)
-	w.expect(Read(w.leader.Settings()).SkipsSyncs(to.UUID), "the record ends before the copy")
+	w.expect(roster.Read(w.leader.Settings()).SkipsSyncs(to.UUID), "the record ends before the copy")
 	w.locked(func() {
 		powerCycle(to)
 		to.executed, to.purged, to.disk = copied, true, disk{cloned: true}
@@ -127,7 +128,7 @@ func (w *world) restoredIsPromoted(ctx context.Context, source *machine) {
 		w.atSyncs = func(m *machine, _ string) { m.lags = m.lags && !m.skips }
 		source.crash()
 	})
-	sw := w.finish(ctx, Switch{To: to.Name, Failover: true, Seconds: 60})
+	sw := w.finish(ctx, roster.Switch{To: to.Name, Failover: true, Seconds: 60})
 	stored, _ := m.Server(to.Name)
-	w.expect(sw.Step == StepDone && !sw.Unfollowed() && stored.UUID == to.UUID, "%s: %+v", stored.UUID, sw)
+	w.expect(sw.Step == roster.StepDone && !sw.Unfollowed() && stored.UUID == to.UUID, "%s: %+v", stored.UUID, sw)
 }

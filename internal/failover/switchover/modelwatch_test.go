@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/health/verdict"
 	"kingbus/test/kit/memfs"
 )
@@ -151,7 +152,7 @@ func (w *world) laterPowerLoss(ctx context.Context, source *machine) {
 		source.cut[blind] = true
 		w.boot(ctx)
 	})
-	time.Sleep(slowTime + decideTime)
+	time.Sleep(fleet.SlowTime + decideTime)
 	w.restartOfAll(ctx, source)
 }
 

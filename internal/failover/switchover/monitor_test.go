@@ -13,7 +13,10 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/detect"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/raftlog/vfs"
@@ -38,15 +41,16 @@ func (w fakeWatchdog) Wait(ctx context.Context) (e verdict.Ending) {
 
 // watched is a leader with a link to db1, which has strict semi-sync.
 type watched struct {
-	*Monitor
+	*detect.Monitor
 	one, two *fake
 	r        *Runner
-	link     atomic.Pointer[Link]
+	link     atomic.Pointer[fleet.Link]
 	runs     atomic.Bool // db1 accepts a watchdog although there is no link
 	logins   atomic.Int32
 	end      fakeWatchdog
 	stop     func()
 	dir      string
+	reports  *meta.Reports
 }
 
 func newWatched(t *testing.T) *watched {
@@ -55,7 +59,7 @@ func newWatched(t *testing.T) *watched {
 	c, r := newCluster(t, w.one, w.two)
 	w.r, w.dir, c.status.Node.Format = r, t.TempDir(), formats.Newest
 	hostOf(w.r).failover = variable.FailoverAuto
-	hostOf(w.r).link = func() Link { return *w.link.Load() }
+	hostOf(w.r).link = func() fleet.Link { return *w.link.Load() }
 	w.connect()
 	w.start(t)
 	t.Cleanup(func() { w.stop() })
@@ -63,22 +67,23 @@ func newWatched(t *testing.T) *watched {
 }
 
 func (w *watched) connect() {
-	w.link.Store(&Link{Since: time.Now(), Followed: true, Guarantee: &verdict.Guarantee{SemiSync: true}})
+	w.link.Store(&fleet.Link{Since: time.Now(), Followed: true, Guarantee: &verdict.Guarantee{SemiSync: true}})
 }
 
 // start begins a Monitor that knows only the settings, as after a restart of all nodes.
 func (w *watched) start(t *testing.T) {
-	w.Monitor = NewMonitor(MonitorConfig{
-		Fleet: w.r.fleet, Attempt: &Attempt{}, Reports: &meta.Reports{}, Log: slog.New(slog.DiscardHandler),
+	w.reports = &meta.Reports{}
+	w.Monitor = detect.NewMonitor(detect.MonitorConfig{
+		Fleet: w.r.fleet, Attempt: &detect.Attempt{}, Reports: w.reports, Log: slog.New(slog.DiscardHandler),
 		ReportNow: func() {}, FS: vfs.OS{}, Dir: w.dir,
+		Watchdog: func(context.Context, mysqlctl.Server) (detect.Watchdog, bool, error) {
+			w.logins.Add(1)
+			if !w.link.Load().Followed && !w.runs.Load() {
+				return nil, false, errors.New("refused")
+			}
+			return w.end, true, nil
+		},
 	})
-	w.watchdog = func(context.Context, mysqlctl.Server) (watchdog, bool, error) {
-		w.logins.Add(1)
-		if !w.link.Load().Followed && !w.runs.Load() {
-			return nil, false, errors.New("refused")
-		}
-		return w.end, true, nil
-	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var group sync.WaitGroup
 	group.Go(func() { _ = w.Run(ctx) })
@@ -109,7 +114,7 @@ func testShutdownStays(t *testing.T) {
 	if v := w.Verdict(); v.Failover.Code != verdict.FailoverReady || v.Failover.To != "db2" {
 		t.Errorf("beforehand: %+v", v)
 	}
-	w.link.Store(&Link{Drained: time.Now()}) // KILL QUERY has ended the link just before
+	w.link.Store(&fleet.Link{Drained: time.Now()}) // KILL QUERY has ended the link just before
 	w.end <- verdict.EndShutdown
 	w.wants(t, "stopped normally")
 	w.stop()
@@ -119,7 +124,7 @@ func testShutdownStays(t *testing.T) {
 	w.connect()
 	w.wants(t, "stopped normally")
 	w.one.execute(uuidOne + ":1-5")
-	elapse(slowTime)
+	elapse(fleet.SlowTime)
 	w.wants(t, "")
 }
 
@@ -129,7 +134,7 @@ func TestShutdownWithPurged(t *testing.T) { bubble.Test(t, testShutdownWithPurge
 
 func testShutdownWithPurged(t *testing.T) {
 	w := newWatched(t)
-	w.link.Store(&Link{})
+	w.link.Store(&fleet.Link{})
 	w.end <- verdict.EndShutdown
 	elapse(2 * holdTime)
 	endsAt := func(file string, pos int) {
@@ -144,10 +149,10 @@ func testShutdownWithPurged(t *testing.T) {
 	w.connect()
 	w.wants(t, "stopped normally")
 	endsAt("other.000001", 4)
-	elapse(slowTime)
+	elapse(fleet.SlowTime)
 	w.wants(t, "stopped normally")
 	endsAt("binlog.000001", 4)
-	elapse(slowTime)
+	elapse(fleet.SlowTime)
 	w.wants(t, "")
 }
 
@@ -162,13 +167,14 @@ func testSilentLink(t *testing.T) {
 	if v := w.Verdict(); v.Writes.Code != verdict.WritesFree {
 		t.Errorf("after a sign of life: %+v", v)
 	}
-	elapse(askAfter)
+	elapse(fleet.MaxSilence)
 	if v := w.Verdict(); v.Writes.Code != verdict.WritesBlocked || v.Loss.Code != verdict.LossUnknown {
-		t.Errorf("after %s of silence: %+v", askAfter, v)
+		t.Errorf("after %s of silence: %+v", fleet.MaxSilence, v)
 	}
 	elapse(time.Second)
-	w.link.Store(&Link{Followed: true}) // a follower has only the report of the leader
-	if r := w.report(); r == nil || !r.Silent || w.Verdict().Writes.Code != verdict.WritesBlocked {
+	w.link.Store(&fleet.Link{Followed: true}) // a follower has only the report of the leader
+	r := string(w.reports.Own())
+	if !strings.Contains(r, `"silent":true`) || w.Verdict().Writes.Code != verdict.WritesBlocked {
 		t.Errorf("with the report %+v: %+v", r, w.Verdict())
 	}
 }
@@ -178,10 +184,10 @@ func TestShutdownRead(t *testing.T) { bubble.Test(t, testShutdownRead) }
 
 func testShutdownRead(t *testing.T) {
 	w := newWatched(t)
-	w.link.Store(&Link{})
+	w.link.Store(&fleet.Link{})
 	w.end <- verdict.EndShutdown
 	elapse(holdTime)
-	w.link.Store(&Link{Drained: time.Now()})
+	w.link.Store(&fleet.Link{Drained: time.Now()})
 	w.wants(t, "")
 }
 
@@ -191,12 +197,16 @@ func TestCrashExpires(t *testing.T) { bubble.Test(t, testCrashExpires) }
 
 func testCrashExpires(t *testing.T) {
 	w := newWatched(t)
-	unsafe := func() *Link {
-		return &Link{Since: time.Now(), Followed: true, Guarantee: &verdict.Guarantee{Bypasses: []string{"it is off"}}}
+	unsafe := func() *fleet.Link {
+		return &fleet.Link{
+			Since:     time.Now(),
+			Followed:  true,
+			Guarantee: &verdict.Guarantee{Bypasses: []string{"it is off"}},
+		}
 	}
 	w.link.Store(unsafe())
 	w.wants(t, "it is off")
-	w.link.Store(&Link{})
+	w.link.Store(&fleet.Link{})
 	w.end <- verdict.EndCrash
 	w.wants(t, "")
 	w.link.Store(unsafe())
@@ -209,7 +219,7 @@ func TestKilledWatchdog(t *testing.T) { bubble.Test(t, testKilledWatchdog) }
 
 func testKilledWatchdog(t *testing.T) {
 	w := newWatched(t)
-	w.link.Store(&Link{})
+	w.link.Store(&fleet.Link{})
 	w.runs.Store(true)
 	w.end <- verdict.EndCrash
 	elapse(3 * time.Second)
@@ -231,7 +241,7 @@ func TestSemiSyncOffWithoutLink(t *testing.T) { bubble.Test(t, testSemiSyncOffWi
 
 func testSemiSyncOffWithoutLink(t *testing.T) {
 	w := newWatched(t)
-	w.link.Store(&Link{})
+	w.link.Store(&fleet.Link{})
 	w.wants(t, "")
 	w.one.mu.Lock()
 	w.one.semiSync = false
@@ -250,9 +260,9 @@ func TestSemiSyncStored(t *testing.T) { bubble.Test(t, testSemiSyncStored) }
 func testSemiSyncStored(t *testing.T) {
 	w := newWatched(t)
 	w.stop()
-	w.link.Store(&Link{})
+	w.link.Store(&fleet.Link{})
 	w.one.hangUp = func(string) bool { return true }
-	if sw := w.r.run(t, Switch{Failover: true}); sw.Step != StepDone || !w.two.semiSync {
+	if sw := w.r.run(t, roster.Switch{Failover: true}); sw.Step != roster.StepDone || !w.two.semiSync {
 		t.Errorf("the failover has ended as %+v; semi-sync there: %v", sw, w.two.semiSync)
 	}
 }
@@ -260,26 +270,27 @@ func testSemiSyncStored(t *testing.T) {
 // TestSourceBackInTime: the source answers again while the new server of a failover lags. The failover
 // ends without a fence.
 func TestSourceBackInTime(t *testing.T) {
-	linked := func(silence time.Duration) Link {
-		return Link{Since: time.Now().Add(-time.Hour), Heard: time.Now().Add(-silence), Followed: true}
+	linked := func(silence time.Duration) fleet.Link {
+		return fleet.Link{Since: time.Now().Add(-time.Hour), Heard: time.Now().Add(-silence), Followed: true}
 	}
-	resume := func(l Link) Link {
+	resume := func(l fleet.Link) fleet.Link {
 		l.Heard = time.Now()
 		return l
 	}
-	frozen := func() Link { return linked(2 * askAfter) }
-	works := func() Link { return linked(0) }
+	none := func() fleet.Link { return fleet.Link{} }
+	frozen := func() fleet.Link { return linked(2 * fleet.MaxSilence) }
+	works := func() fleet.Link { return linked(0) }
 	for name, tc := range map[string]struct {
-		before          func() Link
-		then            func(Link) Link
+		before          func() fleet.Link
+		then            func(fleet.Link) fleet.Link
 		automatic, back bool
 	}{
-		"it restarts":              {func() Link { return Link{} }, func(Link) Link { return works() }, true, true},
+		"it restarts":              {none, func(fleet.Link) fleet.Link { return works() }, true, true},
 		"it resumes":               {frozen, resume, true, true},
 		"it resumes, by hand":      {frozen, resume, false, true},
 		"it was back at the check": {works, resume, true, true},
 		"it resumes, with --force": {frozen, resume, false, false},
-		"it stays frozen":          {frozen, func(l Link) Link { return l }, true, false},
+		"it stays frozen":          {frozen, func(l fleet.Link) fleet.Link { return l }, true, false},
 		"the link works, by hand":  {works, resume, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -299,10 +310,8 @@ func TestSourceBackInTime(t *testing.T) {
 					}
 					return nil
 				}
-				sw := w.r.run(
-					t,
-					Switch{Failover: true, Automatic: tc.automatic, Force: strings.Contains(name, "--force")},
-				)
+				sw := w.r.run(t,
+					roster.Switch{Failover: true, Automatic: tc.automatic, Force: strings.Contains(name, "--force")})
 				if (sw.Error == errBack.Error()) != tc.back || fenced == tc.back || w.two.writable() == tc.back {
 					t.Errorf("the failover has ended as %+v; fenced: %v", sw, fenced)
 				}
@@ -316,25 +325,18 @@ func TestAnswerExpires(t *testing.T) { bubble.Test(t, testAnswerExpires) }
 
 func testAnswerExpires(t *testing.T) {
 	w := newWatched(t)
-	w.link.Store(&Link{})
-	source, _ := w.fleet.LastSource()
-	w.noteAnswer(source, true)
+	w.link.Store(&fleet.Link{})
+	if w.Alive(t.Context(), &detect.LifeCheck{}, "proxy:3306", true) == nil {
+		t.Error("the source counts as lost")
+	}
 	elapse(time.Second)
 	if v := w.Verdict().Failover; v.Code != verdict.FailoverBlocked {
 		t.Errorf("while the source answers: %+v", v)
 	}
 	w.connect()
 	elapse(time.Second)
-	w.link.Store(&Link{})
+	w.link.Store(&fleet.Link{})
 	if v := w.Verdict().Failover; v.Code != verdict.FailoverReady {
 		t.Errorf("after another link: %+v", v)
-	}
-}
-
-// TestPauseRecordStays: a node that catches up while it stops keeps its record.
-func TestPauseRecordStays(t *testing.T) {
-	p := pauseRecord{fs: vfs.OS{}, dir: t.TempDir()}
-	if err := errors.Join(p.write(), p.remove()); err != nil || !p.exists() {
-		t.Errorf("the record is gone: %v", err)
 	}
 }

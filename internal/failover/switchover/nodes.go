@@ -8,7 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/meta"
@@ -55,7 +57,7 @@ func (u *upkeep) steerReplicas(ctx context.Context, _ uint64) (done bool) {
 	for _, s := range u.guardedReplicas() {
 		last, steer := cmp.Or(u.steered[s.Name], &steered{}), u.listNodes
 		all[s.Name] = last
-		if !due(last.failed, receiversEvery) {
+		if !fleet.Due(last.failed, receiversEvery) {
 			continue
 		}
 		if s.Maria() {
@@ -75,15 +77,15 @@ func (u *upkeep) steerReplicas(ctx context.Context, _ uint64) (done bool) {
 // listNodes gives a MySQL replica the present nodes.
 func (u *upkeep) listNodes(ctx context.Context, s mysqlctl.Server, last *steered) error {
 	nodes := u.fleet.Host.Nodes()
-	if len(without(nodes, last.nodes))+len(without(last.nodes, nodes)) == 0 && !due(last.at, relistEvery) {
+	if len(without(nodes, last.nodes))+len(without(last.nodes, nodes)) == 0 && !fleet.Due(last.at, relistEvery) {
 		return nil
 	}
-	return u.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) error {
+	return u.fleet.Polling().On(ctx, s, func(c mysqlctl.Conn) error {
 		st, err := instance.Need(ctx, c, instance.Channels)
 		if err != nil || !steerable(st) {
 			return err
 		}
-		former, err := u.fleet.Store.formerNodes(ctx, nodes)
+		former, err := u.formerNodes(ctx, nodes)
 		if err == nil {
 			err = c.ListNodes(ctx, nodes, former)
 		}
@@ -95,40 +97,40 @@ func (u *upkeep) listNodes(ctx context.Context, s mysqlctl.Server, last *steered
 }
 
 // formerNodes stores the present addresses, and returns the others that it has stored.
-func (s *Store) formerNodes(ctx context.Context, present []mysqlctl.Node) (former []mysqlctl.Node, err error) {
-	err = s.Update(meta.Automatic(ctx), func(now *Roster) (Change, error) {
+func (u *upkeep) formerNodes(ctx context.Context, present []mysqlctl.Node) (former []mysqlctl.Node, err error) {
+	err = u.fleet.Store.Update(meta.Automatic(ctx), func(now *roster.Roster) (roster.Change, error) {
 		known := now.Nodes
 		former = without(known, present)
 		if len(without(present, known)) == 0 {
 			return nil, nil
 		}
 		known = slices.Concat(former[max(0, len(former)-maxNodes):], present)
-		return Change{nodesKey: meta.Encode(known)}, nil
+		return roster.Change{roster.NodesKey: meta.Encode(known)}, nil
 	})
 	return former, err
 }
 
 // moveMaria connects a MariaDB that receives nothing to the next node.
 func (u *upkeep) moveMaria(ctx context.Context, s mysqlctl.Server, last *steered) error {
-	l := u.fleet.polling().look(ctx, s, moveParts)
-	if l.err != nil {
-		return l.err
+	l := u.fleet.Polling().Look(ctx, s, instance.Role|instance.GTIDs|instance.Channels)
+	if l.Err() != nil {
+		return l.Err()
 	}
-	lost := !l.state.Channel.Connected() && l.state.Channel["Last_IO_Error"] != ""
-	starved := u.fleet.poller.progress.starved(l, time.Now())
-	to, other := mysqlctl.NextNode(l.state.Channel, u.fleet.Host.Nodes())
-	if !lost && !starved || !other || !due(last.at, starvedAfter) || !u.movable(l.state) {
+	lost := !l.Read().Channel.Connected() && l.Read().Channel["Last_IO_Error"] != ""
+	starved := u.fleet.Starved(l)
+	to, other := mysqlctl.NextNode(l.Read().Channel, u.fleet.Host.Nodes())
+	if !lost && !starved || !other || !fleet.Due(last.at, fleet.StarvedAfter) || !u.movable(l.Read()) {
 		return nil
 	}
 	last.at = time.Now()
-	err := u.fleet.change(ctx, u.fleet.Dial, s, func(c mysqlctl.Conn) error {
+	err := u.fleet.Change(ctx, u.fleet.Dial, s, func(c mysqlctl.Conn) error {
 		return c.MoveMaria(ctx, to, func(ctx context.Context) error {
 			st, err := c.State(ctx)
 			if err == nil && !u.movable(st) {
 				err = errors.New("its replication has changed")
 			}
 			if err == nil {
-				_, err = u.fleet.idleReplica(ctx, s.Name)
+				_, err = u.fleet.IdleReplica(ctx, s.Name)
 			}
 			return err
 		})

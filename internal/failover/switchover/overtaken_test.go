@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
@@ -37,7 +39,7 @@ func testOldSourceBeforeNewIsFollowed(t *testing.T) {
 		return nil
 	}
 	c.loseUntilIdle(one)
-	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepDone || !two.writable() {
+	if sw := r.run(t, roster.Switch{Failover: true}); sw.Step != roster.StepDone || !two.writable() {
 		t.Errorf("the failover has ended as %+v", sw)
 	}
 	if one.writable() {
@@ -46,9 +48,9 @@ func testOldSourceBeforeNewIsFollowed(t *testing.T) {
 }
 
 // set stores a switch in the settings of the cluster.
-func (c *fakeCluster) set(t *testing.T, sw Switch) {
+func (c *fakeCluster) set(t *testing.T, sw roster.Switch) {
 	t.Helper()
-	values := map[string]json.RawMessage{switchKey: meta.Encode(sw)}
+	values := map[string]json.RawMessage{roster.SwitchKey: meta.Encode(sw)}
 	if err := c.ChangeSettings(t.Context(), c.Settings().Revision, values); err != nil {
 		t.Fatal(err)
 	}
@@ -62,11 +64,11 @@ func testUndoOvertaken(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	two.replicating = false
-	undo := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10}
+	undo := roster.Switch{ID: 1, From: "db1", To: "db2", Step: roster.StepUndo, Started: time.Now(), Seconds: 10}
 	c.set(t, undo)
 	attach := hostOf(r).attach
 	hostOf(r).attach = func(ctx context.Context, name string) (mysqlctl.Replication, error) {
-		c.set(t, Switch{ID: 2, From: "db1", To: "db2", Step: StepDone})
+		c.set(t, roster.Switch{ID: 2, From: "db1", To: "db2", Step: roster.StepDone})
 		two.mu.Lock()
 		two.readOnly = false
 		two.mu.Unlock()
@@ -84,7 +86,15 @@ func TestLateAfterUndo(t *testing.T) { bubble.Test(t, testLateAfterUndo) }
 func testLateAfterUndo(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	undo := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Failover: true, Started: time.Now(), Seconds: 10}
+	undo := roster.Switch{
+		ID:       1,
+		From:     "db1",
+		To:       "db2",
+		Step:     roster.StepUndo,
+		Failover: true,
+		Started:  time.Now(),
+		Seconds:  10,
+	}
 	err := r.fleet.Dial.On(t.Context(), two.Server, func(conn mysqlctl.Conn) error {
 		return conn.Open(t.Context(), false, func(ctx context.Context) error {
 			c.set(t, undo)
@@ -105,10 +115,10 @@ func testRejoinOvertaken(t *testing.T) {
 	m := r.parts()
 	attach := hostOf(r).attach
 	hostOf(r).attach = func(ctx context.Context, name string) (mysqlctl.Replication, error) {
-		c.set(t, Switch{ID: 1, From: "db1", To: "db2", Step: StepFollow})
+		c.set(t, roster.Switch{ID: 1, From: "db1", To: "db2", Step: roster.StepFollow})
 		return attach(ctx, name)
 	}
-	if err := m.Attach(t.Context(), "db2"); !errors.Is(err, ErrBusy) || two.heard("CHANGE REPLICATION") {
+	if err := m.Attach(t.Context(), "db2"); !errors.Is(err, roster.ErrBusy) || two.heard("CHANGE REPLICATION") {
 		t.Errorf("the server that is being promoted became a replica: %v", err)
 	}
 }
@@ -122,7 +132,7 @@ func testRejoinNewSource(t *testing.T) {
 	two.readOnly, two.replicating = false, false
 	m := r.parts()
 	hostOf(r).source = two.Address
-	if err := m.Attach(t.Context(), "db2"); !errors.Is(err, errSource) || !two.writable() {
+	if err := m.Attach(t.Context(), "db2"); !errors.Is(err, fleet.ErrSource) || !two.writable() {
 		t.Errorf("the new source is read-only now: %v", err)
 	}
 }
@@ -147,7 +157,15 @@ func testFailoverAfterAnotherLeader(t *testing.T) {
 	c, r := newCluster(t, one, two)
 	all := uuidOne + ":1-6"
 	r.fleet.Stream = behind{c, gtidSet(t, all)}
-	sw := Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: StepCatchUp, Started: time.Now(), Seconds: 10}
+	sw := roster.Switch{
+		ID:       1,
+		Failover: true,
+		From:     "db1",
+		To:       "db2",
+		Step:     roster.StepCatchUp,
+		Started:  time.Now(),
+		Seconds:  10,
+	}
 	c.set(t, sw)
 	if err := r.step(t.Context(), &sw); err != nil || sw.Executed != all {
 		t.Errorf("the new source has %s, want %s: %v", sw.Executed, all, err)
@@ -183,7 +201,7 @@ func TestRejoinLate(t *testing.T) {
 			m := r.parts()
 			hostOf(r).source = func() string { return source }
 			err := m.Attach(t.Context(), "db2")
-			if !errors.Is(err, errSource) || two.heard("CHANGE REPLICATION") || two.heard("offline_mode = IF(") {
+			if !errors.Is(err, fleet.ErrSource) || two.heard("CHANGE REPLICATION") || two.heard("offline_mode = IF(") {
 				t.Errorf("the new source became a replica: %v", err)
 			}
 			two.mu.Lock()
@@ -247,11 +265,7 @@ func testRebuildNewSource(t *testing.T) {
 	two.executed, two.replicating = uuidOne+":1-5,"+uuidTwo+":1", false // it has restarted, so it is read-only
 	m := r.parts()
 	hostOf(r).source = two.Address
-	if _, err := m.Rebuild(
-		t.Context(),
-		"db2",
-		gtidSet(t, uuidTwo+":1"),
-	); !errors.Is(err, errSource) ||
+	if _, err := m.Rebuild(t.Context(), "db2", gtidSet(t, uuidTwo+":1")); !errors.Is(err, fleet.ErrSource) ||
 		two.heard("CLONE") {
 		t.Errorf("the new source is rebuilt: %v", err)
 	}
@@ -264,7 +278,18 @@ func TestRefollowRefused(t *testing.T) { bubble.Test(t, testRefollowRefused) }
 func testRefollowRefused(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
-	c.set(t, Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10})
+	c.set(
+		t,
+		roster.Switch{
+			ID:       1,
+			Failover: true,
+			From:     "db1",
+			To:       "db2",
+			Step:     roster.StepUndo,
+			Started:  time.Now(),
+			Seconds:  10,
+		},
+	)
 	calls := 0
 	hostOf(r).refollow = func(context.Context, meta.Keeper) error {
 		calls++
@@ -298,7 +323,7 @@ func testReplicaIsOnlyReadOnly(t *testing.T) {
 		}
 		return nil
 	}
-	if sw := r.run(t, Switch{To: "db2"}); sw.Step != StepFailed || !one.writable() {
+	if sw := r.run(t, roster.Switch{To: "db2"}); sw.Step != roster.StepFailed || !one.writable() {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	two.replicating = false
@@ -319,7 +344,7 @@ func testTooOld(t *testing.T) {
 	for _, s := range []*fake{one, two} {
 		s.past = func(s *instancetest.Server) { s.Set("version=8.0.26-17") }
 	}
-	if sw := r.run(t, Switch{To: "db2"}); !strings.Contains(sw.Error, "its version is 8.0.26") ||
+	if sw := r.run(t, roster.Switch{To: "db2"}); !strings.Contains(sw.Error, "its version is 8.0.26") ||
 		one.heard("super_read_only = ON") {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
@@ -332,16 +357,16 @@ func TestStartDuringFailover(t *testing.T) { bubble.Test(t, testStartDuringFailo
 func testStartDuringFailover(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, _ := newCluster(t, one, two)
-	sw := Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: StepCatchUp}
-	operator := follow.NewStore(ForOperators(c), true, func() bool { return true })
+	sw := roster.Switch{ID: 1, Failover: true, From: "db1", To: "db2", Step: roster.StepCatchUp}
+	operator := follow.NewStore(roster.ForOperators(c), true, func() bool { return true })
 	if err := operator.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.set(t, sw)
-	if err := operator.Start(t.Context(), ""); !errors.Is(err, ErrBusy) {
+	if err := operator.Start(t.Context(), ""); !errors.Is(err, roster.ErrBusy) {
 		t.Errorf("during the failover: %v", err)
 	}
-	sw.Step = StepUndo
+	sw.Step = roster.StepUndo
 	c.set(t, sw)
 	if err := operator.Start(t.Context(), ""); err != nil {
 		t.Errorf("after the failover has failed: %v", err)

@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/bubble"
@@ -42,7 +44,7 @@ func TestCallersAgree(t *testing.T) {
 				one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 				one.past, two.past = tc.source, tc.replica
 				_, r := newCluster(t, one, two)
-				m, sw := r.parts(), Switch{To: "db2", Failover: failover, Force: failover}
+				m, sw := r.parts(), roster.Switch{To: "db2", Failover: failover, Force: failover}
 				list, err := m.List(t.Context())
 				if err != nil || !list[1].Findings.Contains(id) ||
 					list[1].Obstacle == "" && len(list[1].Warnings) == 0 {
@@ -50,7 +52,7 @@ func TestCallersAgree(t *testing.T) {
 				}
 				shown := list[1].Obstacle == ""
 				if failover {
-					shown = m.survey(t.Context(), one.Server).candidate == "db2"
+					shown = m.Survey(t.Context(), one.Server).Candidate == "db2"
 				}
 				_, err = m.DryRun(t.Context(), sw)
 				sw = r.run(t, sw)
@@ -76,7 +78,7 @@ func testAvoided(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	two.past = withBinlogFilter
 	_, r := newCluster(t, one, two, startFake(t, "db3", uuidThree))
-	if name, err := r.parts().choose(t.Context(), Switch{}, one.Server, nil); name != "db3" {
+	if name, err := r.parts().Choose(t.Context(), roster.Switch{}, one.Server, nil); name != "db3" {
 		t.Errorf("the choice is %q: %v", name, err)
 	}
 }
@@ -138,7 +140,7 @@ func testPoller(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	since := time.Now()
-	hostOf(r).link = func() Link { return Link{Since: since, Followed: true} }
+	hostOf(r).link = func() fleet.Link { return fleet.Link{Since: since, Followed: true} }
 	var logins atomic.Int32
 	r.fleet.Dial = func(ctx context.Context, s mysqlctl.Server) (mysqlctl.Client, error) {
 		logins.Add(1)
@@ -148,7 +150,7 @@ func testPoller(t *testing.T) {
 		if err := r.upkeep.round(t.Context(), c.Settings().Revision); err != nil {
 			t.Fatal(err)
 		}
-		r.parts().survey(t.Context(), one.Server)
+		r.parts().Survey(t.Context(), one.Server)
 		time.Sleep(time.Second)
 	}
 	two.mu.Lock()
@@ -184,7 +186,7 @@ func testWarningsOfChoice(t *testing.T) {
 	two.past = withBinlogFilter
 	_, r := newCluster(t, one, two)
 	for _, to := range []string{"db2", ""} {
-		sw, err := r.parts().DryRun(t.Context(), Switch{To: to, Failover: true})
+		sw, err := r.parts().DryRun(t.Context(), roster.Switch{To: to, Failover: true})
 		if err != nil || sw.To != "db2" || !strings.Contains(strings.Join(sw.Warnings, "\n"), "binlog_do_db") {
 			t.Fatalf("with the name %q: %+v, %v", to, sw, err)
 		}
@@ -206,8 +208,8 @@ func testSurveyOfUnreachable(t *testing.T) {
 		}
 		return one.dial(ctx, s)
 	}
-	s := r.parts().survey(t.Context(), one.Server)
-	if s.candidate != "db3" || len(s.findings) != 1 || s.findings[0].ID != "not_inspected" {
+	s := r.parts().Survey(t.Context(), one.Server)
+	if s.Candidate != "db3" || len(s.Findings) != 1 || s.Findings[0].ID != "not_inspected" {
 		t.Errorf("%+v", s)
 	}
 }

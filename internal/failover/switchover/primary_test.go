@@ -3,6 +3,7 @@ package switchover
 import (
 	"testing"
 
+	"kingbus/internal/failover/roster"
 	"kingbus/test/kit/bubble"
 )
 
@@ -15,7 +16,7 @@ func testPrimaryWaits(t *testing.T) {
 	m := r.parts()
 	hostOf(r).source = one.Address
 	hostOf(r).usable = func() bool {
-		c.set(t, Switch{ID: 1, From: "db1", To: "db2", Step: StepPromote})
+		c.set(t, roster.Switch{ID: 1, From: "db1", To: "db2", Step: roster.StepPromote})
 		return true
 	}
 	if at, err := m.Primary(); at != "" || err != nil {

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
@@ -18,41 +20,41 @@ import (
 // This file has the wait for the new server of a switch, and what a failover does about its locks.
 
 // enlist begins the wait of a failover. It starts a stopped replication only if the operator has asked for that.
-func (r *Runner) enlist(ctx context.Context, sw *Switch, l Listed) error {
-	r.report(sw, new(l.state.Lacks(r.fleet.Stream.Status().Executed).Count()), nil)
-	t := l.state.Channel.Threads()
-	if t == nil || l.state.Replicating || !sw.overrules(health.Replication) {
-		sw.stopped = t != nil && !t.Applying
+func (r *Runner) enlist(ctx context.Context, sw *roster.Switch, l fleet.Listed) error {
+	r.report(sw, new(l.Read().Lacks(r.fleet.Stream.Status().Executed).Count()), nil)
+	t := l.Read().Channel.Threads()
+	if t == nil || l.Read().Replicating || !sw.Overrules(health.Replication) {
+		sw.Stopped = t != nil && !t.Applying
 		return nil
 	}
-	return r.fleet.change(ctx, r.fleet.Dial, l.login, func(c mysqlctl.Conn) error {
+	return r.fleet.Change(ctx, r.fleet.Dial, l.Login(), func(c mysqlctl.Conn) error {
 		return c.StartReplica(ctx, r.still(sw))
 	})
 }
 
 // halted returns an error if an operator or an error has stopped the applier of the new server. kingbus itself
 // stops both threads, and another leader may have done that in a step after the check.
-func halted(sw *Switch, st instance.State) error {
+func halted(sw *roster.Switch, st instance.State) error {
 	switch t := st.Channel.Threads(); {
 	case t == nil || t.Applying:
 	case t.ApplierError != "":
 		return fmt.Errorf("its applier has stopped with %s. Remove the cause that SHOW REPLICA STATUS names there, "+
 			"or choose another server", t.ApplierError)
-	case t.Receiving || sw.Step == StepCheck || sw.stopped:
-		sw.stopped = true
-		return sw.offer(errors.New("its applier was stopped"), sw.To, health.Replication)
+	case t.Receiving || sw.Step == roster.StepCheck || sw.Stopped:
+		sw.Stopped = true
+		return sw.Offer(errors.New("its applier was stopped"), sw.To, health.Replication)
 	}
 	return nil
 }
 
 // dismiss makes the new server of a failed switch a replica again, as far as it was one.
-func (r *Runner) dismiss(ctx context.Context, sw *Switch, c mysqlctl.Conn) error {
+func (r *Runner) dismiss(ctx context.Context, sw *roster.Switch, c mysqlctl.Conn) error {
 	st, err := c.State(ctx)
 	if err != nil {
 		return err
 	}
-	errant := sw.overrules(health.ErrantTransactions) && st.Channel == nil
-	if st.Replicating || sw.stopped || halted(sw, st) != nil || errant { // another leader may still be promoting it
+	errant := sw.Overrules(health.ErrantTransactions) && st.Channel == nil
+	if st.Replicating || sw.Stopped || halted(sw, st) != nil || errant { // another leader may still be promoting it
 		return c.Bar(ctx, r.still(sw))
 	}
 	if !st.Channel.Foreign() {
@@ -72,7 +74,9 @@ const receiveTime = time.Second
 
 // receive waits until the new server has applied all transactions in set. The server may replicate
 // from a node that no longer answers, and notice this late. Then receive connects it to this node.
-func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to mysqlctl.Server, set gtid.Set) error {
+func (r *Runner) receive(
+	ctx context.Context, sw *roster.Switch, c mysqlctl.Conn, to mysqlctl.Server, set gtid.Set,
+) error {
 	var locks mysqlctl.Unlocker
 	var first, backlog uint64
 	for last, moved := (gtid.Set{}), false; ; {
@@ -86,13 +90,13 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to my
 		}
 		left := st.Lacks(set).Count()
 		first = max(first, left)
-		sw.advances, backlog = left < backlog && left <= first-first/4, left
+		sw.Advances, backlog = left < backlog && left <= first-first/4, left
 		r.report(sw, new(backlog), nil)
 		if err := halted(sw, st); err != nil {
 			return err
 		}
-		if st.MariaDB() && st.Channel == nil && sw.overrules(health.ErrantTransactions) {
-			return errNoPosition
+		if st.MariaDB() && st.Channel == nil && sw.Overrules(health.ErrantTransactions) {
+			return fleet.ErrNoPosition
 		}
 		blocked, err := r.unlock(ctx, sw, c, &locks)
 		if err != nil && !errors.Is(err, mysqlctl.ErrSpared) { // the session may end in time
@@ -116,7 +120,7 @@ func (r *Runner) receive(ctx context.Context, sw *Switch, c mysqlctl.Conn, to my
 }
 
 // feed connects the new server to this node.
-func (r *Runner) feed(ctx context.Context, sw *Switch, c mysqlctl.Conn, to mysqlctl.Server) error {
+func (r *Runner) feed(ctx context.Context, sw *roster.Switch, c mysqlctl.Conn, to mysqlctl.Server) error {
 	r.cfg.Log.Info("the new source receives nothing; connecting it to this node", "server", to.Name)
 	return r.rejoiner.Connect(ctx, c, to.Name, true, r.still(sw))
 }
@@ -124,7 +128,7 @@ func (r *Runner) feed(ctx context.Context, sw *Switch, c mysqlctl.Conn, to mysql
 // unlock ends sessions that block the new server of a failover, and reports whether it was blocked. A
 // switchover ends none.
 func (r *Runner) unlock(
-	ctx context.Context, sw *Switch, c mysqlctl.Conn, locks *mysqlctl.Unlocker,
+	ctx context.Context, sw *roster.Switch, c mysqlctl.Conn, locks *mysqlctl.Unlocker,
 ) (blocked bool, _ error) {
 	if !sw.Failover {
 		return false, nil
@@ -158,7 +162,7 @@ func (r *Runner) unlock(
 const unlockRounds = 16
 
 // unlockAll calls unlock until the server is free.
-func (r *Runner) unlockAll(ctx context.Context, sw *Switch, c mysqlctl.Conn) error {
+func (r *Runner) unlockAll(ctx context.Context, sw *roster.Switch, c mysqlctl.Conn) error {
 	var locks mysqlctl.Unlocker
 	for range unlockRounds {
 		if blocked, err := r.unlock(ctx, sw, c, &locks); err != nil || !blocked {
@@ -171,7 +175,7 @@ func (r *Runner) unlockAll(ctx context.Context, sw *Switch, c mysqlctl.Conn) err
 
 // withBlock adds to the error of a server that has not caught up what blocks it, if anything does.
 func (r *Runner) withBlock(ctx context.Context, to mysqlctl.Server, late error) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fleet.CheckTime)
 	defer cancel()
 	var blocked error
 	_ = r.fleet.Dial.On(ctx, to, func(c mysqlctl.Conn) error { // late is the error that matters

@@ -24,26 +24,10 @@ func (u *upkeep) checkReceivers(ctx context.Context, _ uint64) (done bool) {
 	return true
 }
 
-// checkAfterRestarts is check. If a failover cannot begin, it restarts the receivers that have
-// stopped, and checks once more. It does not begin with that, because a replica that is down would
-// delay every failover.
-func (r *Runner) checkAfterRestarts(ctx context.Context, sw *Switch, now *Roster) error {
-	wanted := sw.To
-	err := r.check(ctx, sw, now)
-	if err == nil || !sw.Failover {
-		return err
-	}
-	if !r.upkeep.restartReceivers(ctx) {
-		return err
-	}
-	sw.To = wanted
-	return r.check(ctx, sw, now)
-}
-
 // guardedReplicas returns the servers that kingbus may change, without the source.
 func (u *upkeep) guardedReplicas() (replicas []mysqlctl.Server) {
 	servers := u.fleet.Now().Managed()
-	source := u.fleet.sourceUUID()
+	source := u.fleet.SourceUUID()
 	for _, s := range servers {
 		if s.Unguarded == "" && s.UUID != source && u.fleet.Now().Barred(s) == nil {
 			replicas = append(replicas, s)
@@ -60,10 +44,10 @@ func (u *upkeep) restartReceivers(ctx context.Context) bool {
 	for _, s := range slices.DeleteFunc(u.guardedReplicas(), mysqlctl.Server.Maria) {
 		wait.Go(func() {
 			cause := ""
-			err := u.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) (err error) {
+			err := u.fleet.Polling().On(ctx, s, func(c mysqlctl.Conn) (err error) {
 				cause, err = c.RestartReceiver(ctx, u.fleet.Host.Nodes())
 				if err == nil && cause == "" {
-					_, err = u.fleet.Store.rememberOptions(ctx, s.Name, c)
+					_, err = rememberOptions(ctx, u.fleet.Store, s.Name, c)
 				}
 				return err
 			})

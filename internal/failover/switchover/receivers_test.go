@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/test/kit/bubble"
 )
 
@@ -85,7 +86,7 @@ func testFailoverRestartsReceiver(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	one.hangUp = func(string) bool { return true }
 	two.receiver, two.from, two.executed = &brokenHandshake, hostOf(r).nodes()[0], uuidOne+":1-4"
-	if _, err := r.fleet.Store.Begin(t.Context(), Switch{Failover: true, Seconds: 10}, time.Now()); err != nil {
+	if _, err := r.fleet.Store.Begin(t.Context(), roster.Switch{Failover: true, Seconds: 10}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	idleFor(t, r, time.Second)
@@ -119,11 +120,16 @@ func TestNewReplicaGetsNothing(t *testing.T) {
 				}
 				return false
 			}
-			if _, err := r.fleet.Store.Begin(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now()); err != nil {
+			if _, err := r.fleet.Store.Begin(
+				t.Context(),
+				roster.Switch{To: "db2", Seconds: 10},
+				time.Now(),
+			); err != nil {
 				t.Fatal(err)
 			}
 			idleFor(t, r, time.Second)
-			if sw, err := r.fleet.Store.Switch(); err != nil || sw.Step != StepDone || !strings.Contains(sw.Error, tc.want) {
+			if sw, err := r.fleet.Store.Switch(); err != nil || sw.Step != roster.StepDone ||
+				!strings.Contains(sw.Error, tc.want) {
 				t.Errorf("the switchover: %+v, %v; want %q", sw, err, tc.want)
 			}
 			err := r.parts().Attach(t.Context(), "db1")

@@ -10,30 +10,34 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/detect"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/raftlog/journal"
 )
 
 // Config has what a Runner needs.
 type Config struct {
-	Fleet    *Fleet
-	Rejoiner *Rejoiner
+	Fleet    *fleet.Fleet
+	Rejoiner *rejoin.Rejoiner
 	// Attempt is that of the Monitor.
-	Attempt *Attempt
+	Attempt *detect.Attempt
 	Log     *slog.Logger
 	// Objection is Monitor.Objection. An automatic failover asks it until its fence. Optional.
 	Objection func() error
 	// Note is journal.Recorder.Note. Optional.
 	Note func(context.Context, journal.Event)
 	// Former is Monitor.Former. Without it, kingbus rejoins no server by itself.
-	Former func() storedFormer
+	Former func() roster.Former
 }
 
 // Runner carries out switches while this node leads.
 type Runner struct {
 	cfg      Config
-	fleet    *Fleet
-	rejoiner *Rejoiner
+	fleet    *fleet.Fleet
+	rejoiner *rejoin.Rejoiner
 	upkeep   *upkeep
 	pool     mysqlctl.Pool    // see connector
 	now      func() time.Time // the clock of this node, which may be wrong
@@ -71,8 +75,8 @@ func (r *Runner) Run(ctx context.Context) error {
 	defer r.fleet.Close()
 	var syncs sync.WaitGroup
 	defer syncs.Wait()
-	syncs.Go(func() { WhileLeading(ctx, r.fleet.Stream, r.restoreSyncs) })
-	WhileLeading(ctx, r.fleet.Stream, func(ctx context.Context) {
+	syncs.Go(func() { fleet.WhileLeading(ctx, r.fleet.Stream, r.restoreSyncs) })
+	fleet.WhileLeading(ctx, r.fleet.Stream, func(ctx context.Context) {
 		if err := r.lead(ctx); err != nil && ctx.Err() == nil {
 			r.cfg.Log.Warn("cannot continue the switch of the source; retrying", "error", err)
 			notify.Pause(ctx, retryAfter)
@@ -90,7 +94,8 @@ func (r *Runner) lead(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if sw == nil || !slices.Contains([]Step{StepFence, StepCatchUp, StepPromote}, sw.Step) {
+		if sw == nil ||
+			!slices.Contains([]roster.Step{roster.StepFence, roster.StepCatchUp, roster.StepPromote}, sw.Step) {
 			r.pool.Close()
 		}
 		if sw == nil || sw.Ended() {
@@ -105,7 +110,7 @@ func (r *Runner) lead(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err() // the next leader repeats the step
 		}
-		if sw.Step == StepCheck && sw.current(r.fleet.Now()) != nil {
+		if sw.Step == roster.StepCheck && sw.Current(r.fleet.Now()) != nil {
 			continue // an operator's failover has replaced it
 		}
 		took := time.Since(began)
@@ -115,29 +120,29 @@ func (r *Runner) lead(ctx context.Context) error {
 		} else {
 			log.Info("a step of the switch is done", "took", took.Round(time.Millisecond))
 		}
-		next := sw.next(err, took)
-		if next.Step == StepDone {
+		next := sw.Next(err, took)
+		if next.Step == roster.StepDone {
 			r.cfg.Attempt.End()
 		}
-		if next.Step == StepFailed && !sw.onlyLate {
+		if next.Step == roster.StepFailed && !sw.OnlyLate {
 			r.failed[sw.To] = time.Now()
 		}
 		if next.Step == sw.Step { // this step is repeated until it succeeds
 			return err
 		}
-		if err := r.fleet.Store.save(ctx, sw.Step, next); err != nil {
+		if err := r.fleet.Store.Save(ctx, sw.Step, next); err != nil {
 			return err
 		}
 	}
 }
 
 // step carries out the current step. It may add data to the switch that later steps need.
-func (r *Runner) step(ctx context.Context, sw *Switch) error {
+func (r *Runner) step(ctx context.Context, sw *roster.Switch) error {
 	now := r.fleet.Now()
 	if _, err := now.Servers(); err != nil {
 		return err
 	}
-	if sw.Step == StepCheck {
+	if sw.Step == roster.StepCheck {
 		err := r.checkAfterRestarts(ctx, sw, now)
 		r.noteFormer(sw)
 		sw.Started = r.now().UTC() // until here no client was kept from writing
@@ -151,27 +156,27 @@ func (r *Runner) step(ctx context.Context, sw *Switch) error {
 	if err != nil {
 		return err
 	}
-	if sw.Step == StepFence || sw.Step == StepCatchUp {
+	if sw.Step == roster.StepFence || sw.Step == roster.StepCatchUp {
 		var cancel context.CancelFunc
 		late := fmt.Errorf("the switch did not finish within %g s", sw.Seconds)
 		ctx, cancel = context.WithTimeoutCause(ctx, r.left(sw), late)
 		defer cancel()
 	}
 	switch sw.Step {
-	case StepFence:
+	case roster.StepFence:
 		if err := stillWanted(to); err != nil {
 			return err
 		}
 		return r.fence(ctx, sw, from)
-	case StepCatchUp:
+	case roster.StepCatchUp:
 		return r.catchUp(ctx, sw, from, to)
-	case StepPromote:
+	case roster.StepPromote:
 		return r.promote(ctx, sw, to)
-	case StepFollow:
+	case roster.StepFollow:
 		return r.follow(ctx, sw, to)
-	case StepAttach:
+	case roster.StepAttach:
 		return r.attachOld(ctx, sw, from, to)
-	case StepUndo:
+	case roster.StepUndo:
 		return r.undo(ctx, sw, from, to)
 	}
 	return fmt.Errorf("this version of kingbus does not support the step %q", sw.Step)
@@ -179,7 +184,7 @@ func (r *Runner) step(ctx context.Context, sw *Switch) error {
 
 // connector returns how the steps up to the promotion connect. A switchover reuses its connections,
 // because no server accepts writes meanwhile, and each login takes several round trips.
-func (r *Runner) connector(sw *Switch) mysqlctl.Connector {
+func (r *Runner) connector(sw *roster.Switch) mysqlctl.Connector {
 	if sw.Failover {
 		return r.fleet.Dial
 	}
@@ -187,15 +192,15 @@ func (r *Runner) connector(sw *Switch) mysqlctl.Connector {
 }
 
 // left returns how much time the steps before the promotion still have.
-func (r *Runner) left(sw *Switch) time.Duration {
+func (r *Runner) left(sw *roster.Switch) time.Duration {
 	now := r.now()
-	return sw.deadline(now).Sub(now)
+	return sw.Deadline(now).Sub(now)
 }
 
 // still returns an error if the switch has made progress without this node, or if another node
 // leads. Like unchanged, it asks a majority of the nodes. A leader that was replaced learns that
 // before it gets the answer.
-func (r *Runner) still(sw *Switch) func(context.Context) error {
+func (r *Runner) still(sw *roster.Switch) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if err := r.fleet.Stream.CatchUp(ctx); err != nil {
 			return err
@@ -203,25 +208,16 @@ func (r *Runner) still(sw *Switch) func(context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		return sw.current(r.fleet.Now())
+		return sw.Current(r.fleet.Now())
 	}
-}
-
-// current returns an error if the settings have another switch, or if the switch is in another step.
-func (s *Switch) current(now *Roster) error {
-	last, err := now.Switch()
-	if err == nil && (last == nil || last.ID != s.ID || last.Step != s.Step) {
-		err = errChanged
-	}
-	return err
 }
 
 // report tells the other nodes the backlog or the error of a failover. Either may be nil.
-func (r *Runner) report(sw *Switch, backlog *uint64, failed error) {
+func (r *Runner) report(sw *roster.Switch, backlog *uint64, failed error) {
 	if !sw.Failover {
 		return
 	}
-	now := attemptReport{
+	now := detect.AttemptReport{
 		ID: sw.ID, Epoch: r.fleet.Stream.Status().Epoch, At: r.now().UTC(), Server: sw.To, Backlog: backlog,
 	}
 	if failed != nil {

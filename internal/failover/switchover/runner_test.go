@@ -9,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/stream"
@@ -17,7 +19,7 @@ import (
 )
 
 // run carries out a switch until it has ended. Each call of lead acts as another leader.
-func (r *Runner) run(t *testing.T, want Switch) Switch {
+func (r *Runner) run(t *testing.T, want roster.Switch) roster.Switch {
 	t.Helper()
 	if want.Seconds == 0 {
 		want.Seconds = 10
@@ -35,7 +37,7 @@ func (r *Runner) run(t *testing.T, want Switch) Switch {
 		}
 	}
 	t.Fatal("the switch did not end")
-	return Switch{}
+	return roster.Switch{}
 }
 
 // TestSwitch makes another server the source.
@@ -51,7 +53,7 @@ func testSwitch(t *testing.T) {
 		}
 		return nil
 	}
-	if sw := r.run(t, Switch{To: "db2"}); sw.Step != StepDone || sw.Error != "" {
+	if sw := r.run(t, roster.Switch{To: "db2"}); sw.Step != roster.StepDone || sw.Error != "" {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	if !two.writable() || one.writable() || !two.semiSync || one.semiSync || !one.replicating || two.replicating {
@@ -70,13 +72,13 @@ func testOtherRows(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	one.rowImage, two.rowImage = "FULL", "MINIMAL"
 	_, r := newCluster(t, one, two)
-	sw := r.run(t, Switch{To: "db2"})
-	if sw.Step != StepFailed || !strings.Contains(sw.Error, "SET PERSIST binlog_row_image = 'FULL'") ||
+	sw := r.run(t, roster.Switch{To: "db2"})
+	if sw.Step != roster.StepFailed || !strings.Contains(sw.Error, "SET PERSIST binlog_row_image = 'FULL'") ||
 		!one.writable() {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	one.refuse = func(string) *wire.Error { return wire.Errorf(wire.ErServerShutdown, "the server is shutting down") }
-	sw = r.run(t, Switch{To: "db2", Failover: true})
+	sw = r.run(t, roster.Switch{To: "db2", Failover: true})
 	if !two.writable() {
 		t.Errorf("the failover has ended as %+v", sw)
 	}
@@ -103,7 +105,7 @@ func testAnswerToPromotionLost(t *testing.T) {
 		}
 		return nil
 	}
-	if sw := r.run(t, Switch{To: "db2"}); sw.Step != StepDone || one.writable() || !two.writable() {
+	if sw := r.run(t, roster.Switch{To: "db2"}); sw.Step != roster.StepDone || one.writable() || !two.writable() {
 		t.Errorf("the switch has ended as %+v; db1 accepts writes: %v, db2: %v", sw, one.writable(), two.writable())
 	}
 }
@@ -121,8 +123,8 @@ func testPromotionRefused(t *testing.T) {
 		}
 		return nil
 	}
-	sw := r.run(t, Switch{To: "db2"})
-	if sw.Step != StepFailed || !one.writable() || two.writable() || !two.replicating {
+	sw := r.run(t, roster.Switch{To: "db2"})
+	if sw.Step != roster.StepFailed || !one.writable() || two.writable() || !two.replicating {
 		t.Errorf("the switch has ended as %+v; db1 accepts writes: %v, db2: %v", sw, one.writable(), two.writable())
 	}
 }
@@ -136,12 +138,12 @@ func testPromotionNeverAnswered(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	two.hangUp = func(string) bool { return true }
 	one.readOnly = true
-	sw := Switch{ID: 1, From: "db1", To: "db2", Step: StepPromote, Started: time.Now(), Seconds: 10}
-	if next := sw.next(r.step(t.Context(), &sw), 0); next.Step != StepPromote {
+	sw := roster.Switch{ID: 1, From: "db1", To: "db2", Step: roster.StepPromote, Started: time.Now(), Seconds: 10}
+	if next := sw.Next(r.step(t.Context(), &sw), 0); next.Step != roster.StepPromote {
 		t.Errorf("it is not known whether db2 was promoted, but the next step is %q", next.Step)
 	}
 	sw.Started = time.Now().Add(-time.Hour)
-	if next := sw.next(r.step(t.Context(), &sw), 0); next.Step != StepUndo {
+	if next := sw.Next(r.step(t.Context(), &sw), 0); next.Step != roster.StepUndo {
 		t.Errorf("db2 has not answered for an hour, but the next step is %q", next.Step)
 	}
 }
@@ -154,15 +156,15 @@ func testSourceDiesInSwitch(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	one.hangUp = func(string) bool { return true }
-	dying := Switch{ID: 1, From: "db1", To: "db2", Step: StepUndo, Started: time.Now(), Seconds: 10}
-	values := map[string]json.RawMessage{switchKey: meta.Encode(dying)}
+	dying := roster.Switch{ID: 1, From: "db1", To: "db2", Step: roster.StepUndo, Started: time.Now(), Seconds: 10}
+	values := map[string]json.RawMessage{roster.SwitchKey: meta.Encode(dying)}
 	if err := c.ChangeSettings(t.Context(), 0, values); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.lead(t.Context()); !errors.Is(err, errAgain) {
+	if err := r.lead(t.Context()); !errors.Is(err, roster.ErrAgain) {
 		t.Errorf("the source is still read-only, but the switch does not continue: %v", err)
 	}
-	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepDone || sw.To != "db2" || !two.writable() {
+	if sw := r.run(t, roster.Switch{Failover: true}); sw.Step != roster.StepDone || sw.To != "db2" || !two.writable() {
 		t.Errorf("the failover has ended as %+v", sw)
 	}
 }
@@ -175,7 +177,7 @@ func testFailoverOfLivingSource(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	one.refuse = func(string) *wire.Error { return wire.Errorf(wire.ErConCount, "Too many connections") }
-	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepFailed || two.writable() {
+	if sw := r.run(t, roster.Switch{Failover: true}); sw.Step != roster.StepFailed || two.writable() {
 		t.Errorf("the failover has ended as %+v", sw)
 	}
 }
@@ -199,10 +201,10 @@ func testRejoin(t *testing.T) {
 	if err := m.Attach(t.Context(), "db1"); err != nil || one.writable() || !one.replicating {
 		t.Errorf("the old source does not replicate: %v", err)
 	}
-	if _, err := r.fleet.Store.Begin(t.Context(), Switch{To: "db1"}, time.Now()); err != nil {
+	if _, err := r.fleet.Store.Begin(t.Context(), roster.Switch{To: "db1"}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.Attach(t.Context(), "db1"); !errors.Is(err, ErrBusy) {
+	if err := m.Attach(t.Context(), "db1"); !errors.Is(err, roster.ErrBusy) {
 		t.Errorf("during a switch to that server: %v", err)
 	}
 }
@@ -255,16 +257,16 @@ func testNewSourceNotFollowed(t *testing.T) {
 		followed = s
 		if s.Name == "db1" {
 			c.follow(s)
-			hostOf(r).link = func() Link { return Link{Since: time.Now()} }
+			hostOf(r).link = func() fleet.Link { return fleet.Link{Since: time.Now()} }
 		}
 		return nil
 	}
-	if sw := r.run(t, Switch{To: "db2"}); !sw.Unfollowed() || !strings.Contains(sw.Error, "db2 accepts writes") {
+	if sw := r.run(t, roster.Switch{To: "db2"}); !sw.Unfollowed() || !strings.Contains(sw.Error, "db2 accepts writes") {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	two.hangUp = func(string) bool { return true }
-	sw := r.run(t, Switch{Failover: true})
-	if sw.Step != StepDone || sw.Unfollowed() || sw.To != "db1" || !one.writable() {
+	sw := r.run(t, roster.Switch{Failover: true})
+	if sw.Step != roster.StepDone || sw.Unfollowed() || sw.To != "db1" || !one.writable() {
 		t.Errorf("the failover has ended as %+v", sw)
 	}
 }
@@ -278,7 +280,7 @@ func testWithoutAnyLink(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	hostOf(r).source = two.Address
 	hostOf(r).follow = func(context.Context, meta.Keeper, mysqlctl.Server) error { return nil }
-	if r.follow(t.Context(), &Switch{From: "db2", To: "db1"}, one.Server) == nil {
+	if r.follow(t.Context(), &roster.Switch{From: "db2", To: "db1"}, one.Server) == nil {
 		t.Error("the step follow has succeeded")
 	}
 	if err := r.parts().Remove(t.Context(), "db1"); err != nil || one.heard("RESET PERSIST") {
@@ -308,7 +310,7 @@ func testIdleLink(t *testing.T) {
 	c, r := newCluster(t, one, two)
 	r.fleet.Stream = lateLink{c, two.Server, time.Now().Add(time.Second)}
 	hostOf(r).follow = func(context.Context, meta.Keeper, mysqlctl.Server) error { return nil }
-	if err := r.follow(t.Context(), &Switch{From: "db1", To: "db2"}, two.Server); err != nil {
+	if err := r.follow(t.Context(), &roster.Switch{From: "db1", To: "db2"}, two.Server); err != nil {
 		t.Error(err)
 	}
 }
@@ -321,14 +323,15 @@ func testOldSemiSync(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
 	one.semiSync, one.semiSyncName = true, "master"
-	if sw := r.run(t, Switch{To: "db2"}); sw.Step != StepDone || sw.Error != "" || !two.semiSync || one.semiSync {
+	if sw := r.run(t, roster.Switch{To: "db2"}); sw.Step != roster.StepDone || sw.Error != "" || !two.semiSync ||
+		one.semiSync {
 		t.Errorf("the switch has ended as %+v; semi-sync there: %v", sw, two.semiSync)
 	}
 	one, two = startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	c, r := newCluster(t, one, two)
 	c.status.Source.Variables = map[string]string{"rpl_semi_sync_master_enabled": "ON"}
 	one.hangUp = func(string) bool { return true }
-	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepDone || !two.semiSync {
+	if sw := r.run(t, roster.Switch{Failover: true}); sw.Step != roster.StepDone || !two.semiSync {
 		t.Errorf("the failover has ended as %+v; semi-sync there: %v", sw, two.semiSync)
 	}
 }
@@ -340,9 +343,9 @@ func TestSemiSyncSince(t *testing.T) { bubble.Test(t, testSemiSyncSince) }
 func testSemiSyncSince(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	_, r := newCluster(t, one, two)
-	hostOf(r).link = func() Link { return Link{SemiSync: true} }
+	hostOf(r).link = func() fleet.Link { return fleet.Link{SemiSync: true} }
 	one.hangUp = func(string) bool { return true }
-	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepDone || !two.semiSync {
+	if sw := r.run(t, roster.Switch{Failover: true}); sw.Step != roster.StepDone || !two.semiSync {
 		t.Errorf("the failover has ended as %+v; semi-sync there: %v", sw, two.semiSync)
 	}
 }
@@ -351,7 +354,7 @@ func testSemiSyncSince(t *testing.T) {
 func (c *fakeCluster) loseUntilIdle(lost *fake) {
 	lost.hangUp = func(string) bool { return true }
 	c.idle = func(ctx context.Context) error {
-		if len(NewStore(c).Now().Unfenced()) == 0 {
+		if len(roster.NewStore(c).Now().Unfenced()) == 0 {
 			return errIdle
 		}
 		lost.mu.Lock()
@@ -371,7 +374,7 @@ func testOldSourceComesBack(t *testing.T) {
 	c, r := newCluster(t, one, two)
 	r.upkeep.idleEvery = time.Millisecond
 	c.loseUntilIdle(one)
-	if sw := r.run(t, Switch{Failover: true}); sw.Step != StepDone || !two.writable() {
+	if sw := r.run(t, roster.Switch{Failover: true}); sw.Step != roster.StepDone || !two.writable() {
 		t.Errorf("the failover has ended as %+v", sw)
 	}
 	if one.writable() {
@@ -391,13 +394,13 @@ func testSlowHook(t *testing.T) {
 	_, r := newCluster(t, one, two)
 	var took time.Duration // by the clock of the node
 	r.now = func() time.Time { return time.Now().Add(took) }
-	hostOf(r).hook = func(_ context.Context, event string, _ Switch) error {
-		if event == EventBefore {
+	hostOf(r).hook = func(_ context.Context, event string, _ roster.Switch) error {
+		if event == fleet.EventBefore {
 			took = time.Minute
 		}
 		return nil
 	}
-	if sw := r.run(t, Switch{To: "db2", Seconds: 60}); sw.Step != StepDone || sw.Error != "" {
+	if sw := r.run(t, roster.Switch{To: "db2", Seconds: 60}); sw.Step != roster.StepDone || sw.Error != "" {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 }
@@ -414,8 +417,8 @@ func testNoPasswordInErrors(t *testing.T) {
 		}
 		return nil
 	}
-	sw := r.run(t, Switch{To: "db2"})
-	if sw.Step != StepDone || !strings.Contains(sw.Error, "not this one") || strings.Contains(sw.Error, secret) {
+	sw := r.run(t, roster.Switch{To: "db2"})
+	if sw.Step != roster.StepDone || !strings.Contains(sw.Error, "not this one") || strings.Contains(sw.Error, secret) {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 }
@@ -433,7 +436,7 @@ func testUndoKeepsAccount(t *testing.T) {
 		}
 		return nil
 	}
-	if sw := r.run(t, Switch{To: "db2"}); sw.Step != StepFailed || !one.writable() || !two.replicating {
+	if sw := r.run(t, roster.Switch{To: "db2"}); sw.Step != roster.StepFailed || !one.writable() || !two.replicating {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	if len(c.attached) > 0 {
@@ -449,14 +452,18 @@ func testClocks(t *testing.T) {
 	for _, ahead := range []time.Duration{-time.Hour, time.Hour} {
 		one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 		_, r := newCluster(t, one, two)
-		if _, err := r.fleet.Store.Begin(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now().Add(ahead)); err != nil {
+		if _, err := r.fleet.Store.Begin(
+			t.Context(),
+			roster.Switch{To: "db2", Seconds: 10},
+			time.Now().Add(ahead),
+		); err != nil {
 			t.Fatal(err)
 		}
 		if err := r.lead(t.Context()); !errors.Is(err, errIdle) {
 			t.Fatal(err)
 		}
 		sw, err := r.fleet.Store.Switch()
-		if err != nil || sw.Step != StepDone || time.Until(sw.Started) > time.Minute {
+		if err != nil || sw.Step != roster.StepDone || time.Until(sw.Started) > time.Minute {
 			t.Errorf("the clock is ahead by %s: %+v, %v", ahead, sw, err)
 		}
 	}
@@ -474,7 +481,7 @@ func testHostileAnswers(t *testing.T) {
 		}
 		return nil
 	}
-	if sw := r.run(t, Switch{To: "db2"}); sw.Step != StepDone {
+	if sw := r.run(t, roster.Switch{To: "db2"}); sw.Step != roster.StepDone {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 }
@@ -486,7 +493,7 @@ func testSwitchToOldPlugin(t *testing.T) {
 	one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
 	one.semiSync, one.semiSyncName, two.semiSyncName = true, "master", "master"
 	_, r := newCluster(t, one, two)
-	if sw := r.run(t, Switch{To: "db2"}); sw.Step != StepDone || sw.Error != "" || !two.semiSync {
+	if sw := r.run(t, roster.Switch{To: "db2"}); sw.Step != roster.StepDone || sw.Error != "" || !two.semiSync {
 		t.Errorf("the switch has ended as %+v", sw)
 	}
 	for _, variable := range []string{"timeout", "wait_no_slave", "wait_for_slave_count", "wait_point"} {

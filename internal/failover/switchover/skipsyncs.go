@@ -11,7 +11,9 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 )
 
@@ -25,8 +27,8 @@ const (
 )
 
 // skipSyncs lets the new server of a failover skip syncs if it has a backlog. The failover goes on if that fails.
-func (r *Runner) skipSyncs(ctx context.Context, sw *Switch, to Listed, set gtid.Set) {
-	if to.state.Lacks(set).Count() < r.skipBacklog || sw.stopped ||
+func (r *Runner) skipSyncs(ctx context.Context, sw *roster.Switch, to fleet.Listed, set gtid.Set) {
+	if to.Read().Lacks(set).Count() < r.skipBacklog || sw.Stopped ||
 		r.fleet.Stream.Status().Node.Format < formats.SkippedSyncs {
 		return
 	}
@@ -34,7 +36,7 @@ func (r *Runner) skipSyncs(ctx context.Context, sw *Switch, to Listed, set gtid.
 	if slices.ContainsFunc(servers, func(s mysqlctl.Server) bool { return s.UUID == to.UUID && s.Name != to.Name }) {
 		return // a record could not tell two MariaDB servers with one server_id apart
 	}
-	err := r.fleet.change(ctx, r.fleet.Dial, to.login, func(c mysqlctl.Conn) error {
+	err := r.fleet.Change(ctx, r.fleet.Dial, to.Login(), func(c mysqlctl.Conn) error {
 		if err := c.Await(ctx, set, skipAfter); !errors.Is(err, mysqlctl.ErrLags) {
 			return err
 		}
@@ -43,17 +45,17 @@ func (r *Runner) skipSyncs(ctx context.Context, sw *Switch, to Listed, set gtid.
 		if err != nil || backlog < r.skipBacklog {
 			return err
 		}
-		if err := r.fleet.resync(ctx, c, to.login); err != nil { // each record allows one statement
+		if err := r.fleet.Resync(ctx, c, to.Login()); err != nil { // each record allows one statement
 			return err
 		}
 		err = c.SkipSyncs(ctx, func(started int64) error {
-			record := storedUnsynced{ID: rand.Text(), UUID: to.UUID, Started: started}
+			record := roster.Unsynced{ID: rand.Text(), UUID: to.UUID, Started: started}
 			// An operator can remove the server until StepCheck has stored it. No leader would restore its syncs.
-			managed := r.fleet.Store.During(sw).While(func(now *Roster) error {
+			managed := r.fleet.Store.During(sw).While(func(now *roster.Roster) error {
 				_, err := now.Server(to.Name)
 				return err
 			})
-			return managed.swapUnsynced(ctx, storedUnsynced{UUID: to.UUID}, record)
+			return managed.SwapUnsynced(ctx, roster.Unsynced{UUID: to.UUID}, record)
 		})
 		if err == nil {
 			r.cfg.Log.Info("the new source skips syncs until it has caught up", "server", to.Name, "backlog", backlog)
@@ -66,9 +68,9 @@ func (r *Runner) skipSyncs(ctx context.Context, sw *Switch, to Listed, set gtid.
 }
 
 // maySkipSyncs reports whether a failover is about to promote a server, or has not chosen one yet.
-func (r *Runner) maySkipSyncs(now *Roster, name string) bool {
+func (r *Runner) maySkipSyncs(now *roster.Roster, name string) bool {
 	sw := now.Last()
-	if sw == nil || !sw.Failover || sw.Step == StepUndo || sw.Ended() {
+	if sw == nil || !sw.Failover || sw.Step == roster.StepUndo || sw.Ended() {
 		return false
 	}
 	to := cmp.Or(sw.To, r.cfg.Attempt.Server(sw.ID))
@@ -94,8 +96,8 @@ func (r *Runner) restoreSyncs(ctx context.Context) {
 				continue
 			}
 			group.Go(func() {
-				err := r.fleet.resyncNow(ctx, s)
-				if errors.Is(err, ErrNeedsCopy) && !known {
+				err := r.fleet.ResyncNow(ctx, s)
+				if errors.Is(err, roster.ErrNeedsCopy) && !known {
 					crashed.Store(u.ID, true)
 					r.cfg.Log.Warn("a server has restarted while it skipped syncs", "server", s.Name, "error", err)
 				} else if err != nil {

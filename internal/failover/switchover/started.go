@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/failover/roster"
 )
 
 // A MariaDB persists no variables. So only its configuration can make it start read-only, and with semi-sync,
@@ -17,7 +18,7 @@ import (
 // has looked after the source, which must not wait for a server that does not answer.
 func (u *upkeep) checkMariaStarts(ctx context.Context, revision uint64) (done bool) {
 	look := func(s mysqlctl.Server) {
-		err := u.fleet.polling().On(ctx, s, func(c mysqlctl.Conn) error {
+		err := u.fleet.Polling().On(ctx, s, func(c mysqlctl.Conn) error {
 			if unguarded, err := u.unguarded(ctx, c, s); err != nil || unguarded {
 				return err
 			}
@@ -40,7 +41,7 @@ func (u *upkeep) checkMariaStarts(ctx context.Context, revision uint64) (done bo
 }
 
 func (u *upkeep) checkMariaStart(ctx context.Context, revision uint64, name string, c mysqlctl.Conn) error {
-	lacks, err := u.fleet.remember(ctx, name, c)
+	lacks, err := u.fleet.RecordStart(ctx, name, c)
 	if lacks != "" {
 		u.log.Warn("a lost source would not be replaced automatically", "server", name, "reason", lacks)
 	}
@@ -49,50 +50,15 @@ func (u *upkeep) checkMariaStart(ctx context.Context, revision uint64, name stri
 	}
 	uuid, err := c.UUID(ctx)
 	if err == nil {
-		err = notSource(u.unchanged(revision), u.fleet.sourceUUID)(ctx, uuid)
+		err = fleet.NotSource(u.unchanged(revision), u.fleet.SourceUUID)(ctx, uuid)
 	}
-	if errors.Is(err, errSource) {
+	if errors.Is(err, fleet.ErrSource) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
 	return c.Unblock(ctx)
-}
-
-// remember stores what the configuration of a MariaDB lacks, and returns that. It does nothing if
-// kingbus has changed the server since its start.
-func (f *Fleet) remember(ctx context.Context, name string, c mysqlctl.Conn) (lacks string, err error) {
-	lacks, fresh, err := c.Started(ctx)
-	if err != nil || !fresh {
-		return "", err
-	}
-	err = f.Store.Update(ctx, func(now *Roster) (Change, error) {
-		value, was := meta.Encode(lacks), now.Values[startedPrefix+name]
-		if !now.Manages(name) || string(was) == string(value) {
-			return nil, nil
-		}
-		return Change{startedPrefix + name: value}, nil
-	})
-	if err == nil {
-		err = c.Remembered(ctx)
-	}
-	return lacks, err
-}
-
-// change is dial.On for a function that may change the server. A MariaDB may have started since the
-// leader's last check, and would no longer show its configuration after a change.
-func (f *Fleet) change(
-	ctx context.Context, dial mysqlctl.Connector, server mysqlctl.Server, do func(mysqlctl.Conn) error,
-) error {
-	return dial.On(ctx, server, func(c mysqlctl.Conn) error {
-		if c.MariaDB() {
-			if _, err := f.remember(ctx, server.Name, c); err != nil {
-				return err
-			}
-		}
-		return do(c)
-	})
 }
 
 // unguarded reports whether kingbus must leave a server alone. If it could only follow the server up to now, it
@@ -105,7 +71,7 @@ func (u *upkeep) unguarded(ctx context.Context, c mysqlctl.Conn, server mysqlctl
 	if err != nil || why == server.Unguarded {
 		return true, err
 	}
-	return true, u.fleet.Store.ChangeServer(ctx, server.Name, func(_ *Roster, stored *mysqlctl.Server) error {
+	return true, u.fleet.Store.ChangeServer(ctx, server.Name, func(_ *roster.Roster, stored *mysqlctl.Server) error {
 		if *stored == server { // otherwise, it was changed in the meantime
 			stored.Unguarded = why
 		}

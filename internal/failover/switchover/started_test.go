@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/test/kit/bubble"
@@ -23,7 +25,7 @@ import (
 // TestUnsafeSource: a lost MariaDB is replaced automatically only if it cannot start writable.
 func TestUnsafeSource(t *testing.T) {
 	c := &fakeCluster{}
-	s := NewStore(c)
+	s := roster.NewStore(c)
 	for name, uuid := range map[string]string{"maria": "server-id-1", "mysql": uuidOne} {
 		server := mysqlctl.Server{Name: name, Host: name, Port: 3306, User: "u", UUID: uuid}
 		if err := s.AddServer(t.Context(), server); err != nil {
@@ -35,15 +37,20 @@ func TestUnsafeSource(t *testing.T) {
 		host := newStubHost(c)
 		host.source = func() string { return address }
 		c.status.Source.UUID = uuid
-		source, _ := NewFleet(c, host, nil).LastSource()
-		if got := Read(c.Settings()).Unguarded(source); (got == "") != (want == "") || !strings.Contains(got, want) {
+		source, _ := fleet.New(c, host, nil).LastSource()
+		if got := roster.Read(
+			c.Settings(),
+		).Unguarded(
+			source,
+		); (got == "") != (want == "") ||
+			!strings.Contains(got, want) {
 			t.Errorf("the source at %s with the UUID %s: %q, want %q", address, uuid, got, want)
 		}
 	}
 	check("mysql:3306", uuidOne, "")
 	check("maria:3306", "server-id-1", "has not checked")
 	for _, lacks := range []string{"its configuration lacks read_only = ON", ""} {
-		values := map[string]json.RawMessage{startedPrefix + "maria": meta.Encode(lacks)}
+		values := map[string]json.RawMessage{roster.StartedPrefix + "maria": meta.Encode(lacks)}
 		if err := c.ChangeSettings(t.Context(), c.Settings().Revision, values); err != nil {
 			t.Fatal(err)
 		}
@@ -198,14 +205,14 @@ func testForgetfulServers(t *testing.T) {
 	}
 	for _, forgetful := range []*fake{one, two} {
 		one.forgetful, two.forgetful = forgetful == one, forgetful == two
-		if _, err := r.fleet.Store.Begin(t.Context(), Switch{To: "db2", Seconds: 10}, time.Now()); err != nil {
+		if _, err := r.fleet.Store.Begin(t.Context(), roster.Switch{To: "db2", Seconds: 10}, time.Now()); err != nil {
 			t.Fatal(err)
 		}
 		if err := r.lead(t.Context()); !errors.Is(err, errIdle) {
 			t.Fatal(err)
 		}
 		sw, err := r.fleet.Store.Switch()
-		if err != nil || sw.Step != StepFailed || !strings.Contains(sw.Error, "persisted_globals_load is OFF") {
+		if err != nil || sw.Step != roster.StepFailed || !strings.Contains(sw.Error, "persisted_globals_load is OFF") {
 			t.Errorf("%s would start writable: %+v, %v", forgetful.Name, sw, err)
 		}
 	}
@@ -286,11 +293,11 @@ func TestCheckedBeforeChange(t *testing.T) {
 			t.Errorf("after %s, the server would be replaced automatically: %q", after, got)
 		}
 	}
-	set(startedPrefix+old.Name, "")
-	set(fencePrefix+old.Name, true)
+	set(roster.StartedPrefix+old.Name, "")
+	set(roster.FencePrefix+old.Name, true)
 	check("it was fenced")
 
-	set(startedPrefix+old.Name, "")
+	set(roster.StartedPrefix+old.Name, "")
 	if err := inst.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}

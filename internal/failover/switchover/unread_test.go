@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/health/verdict"
 )
 
@@ -20,7 +21,8 @@ func TestUnreadCommits(t *testing.T) {
 		},
 		"semi-sync was not strict": {
 			func(_ *testing.T, w *watched) {
-				w.link.Store(&Link{Since: time.Now(), Guarantee: &verdict.Guarantee{Bypasses: []string{"it is off"}}})
+				off := &verdict.Guarantee{Bypasses: []string{"it is off"}}
+				w.link.Store(&fleet.Link{Since: time.Now(), Guarantee: off})
 			},
 			func(w *watched) bool {
 				g, _ := w.r.fleet.Now().Source.Guarantee(uuidOne)
@@ -29,7 +31,7 @@ func TestUnreadCommits(t *testing.T) {
 		},
 		"emergency": {
 			func(t *testing.T, w *watched) {
-				if err := w.r.fleet.Store.storeEmergency(t.Context()); err != nil {
+				if err := w.r.fleet.Store.StoreEmergency(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 			},
@@ -55,7 +57,7 @@ func TestUnreadCommits(t *testing.T) {
 				}
 			}
 			expect(false, "beforehand")
-			w.link.Store(&Link{})
+			w.link.Store(&fleet.Link{})
 			w.one.execute(uuidOne + ":1-6")
 			cause.begin(t, w)
 			expect(true, "without a strict link")

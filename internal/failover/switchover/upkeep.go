@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/variable"
 )
 
 // upkeep does the leader's regular work between two switches. It runs on the goroutine of the Runner.
 type upkeep struct {
-	fleet *Fleet
+	fleet *fleet.Fleet
 	log   *slog.Logger
 	now   func() time.Time
 	// idleEvery is the time between two rounds.
@@ -30,7 +32,7 @@ type upkeep struct {
 	reopenError string // of the last attempt of reopenSource
 }
 
-func newUpkeep(f *Fleet, log *slog.Logger, now func() time.Time) *upkeep {
+func newUpkeep(f *fleet.Fleet, log *slog.Logger, now func() time.Time) *upkeep {
 	return &upkeep{
 		fleet: f, log: log, now: now, idleEvery: time.Second,
 		last: map[string]choreRun{}, stuck: map[string]time.Time{},
@@ -86,7 +88,7 @@ func (u *upkeep) doChores(ctx context.Context, revision uint64) {
 		changed := c.when&onChange != 0 && (!now.link.Equal(last.link) || revision != last.revision)
 		switch {
 		case c.when&otherMode != 0, c.when&linked != 0 && now.link.IsZero():
-		case !changed && !due(last.at, c.every):
+		case !changed && !fleet.Due(last.at, c.every):
 		case c.when&delayed != 0 && last.at.IsZero(), c.do(u, ctx, revision):
 			u.last[c.name] = now
 		}
@@ -146,7 +148,7 @@ func (u *upkeep) unchanged(revision uint64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		err := u.fleet.Stream.CatchUp(ctx)
 		if err == nil && u.fleet.Now().Revision != revision {
-			err = errChanged
+			err = roster.ErrChanged
 		}
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
@@ -156,8 +156,8 @@ func (a *Archive) trusts(ctx context.Context, st instance.State, now stream.Stat
 		return err
 	}
 	// The position of a MariaDB's copy no longer shows removed transactions.
-	seen := switchover.Observed{Removed: switchover.RewoundIn(now, st.Executed)}
-	reasons := switchover.Read(meta.Settings{Values: state.Settings}).Distrust(mysqlctl.Server{UUID: st.UUID}, seen)
+	seen := roster.Observed{Removed: roster.RewoundIn(now, st.Executed)}
+	reasons := roster.Read(meta.Settings{Values: state.Settings}).Distrust(mysqlctl.Server{UUID: st.UUID}, seen)
 	if err := reasons.Gate(health.BlocksBackup, "NAME", st.MariaDB()).Refusal(); err != nil {
 		return fmt.Errorf("%w. Meanwhile, copy another server", err)
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/archive"
 )
@@ -24,7 +24,7 @@ func (c *creation) noteEvents(ctx context.Context, conn mysqlctl.Conn) error {
 	}
 	settings, err := c.archive.settings(ctx)
 	if err == nil {
-		c.details.Events, err = switchover.Read(settings).Source.Events()
+		c.details.Events, err = roster.Read(settings).Source.Events()
 	}
 	// Without them, a restore says that it does not know.
 	if err != nil && !errors.Is(err, archive.ErrNoSettings) && !errors.Is(err, archive.ErrNoIdentity) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
@@ -142,7 +142,7 @@ func (x *comeback) startOne() {
 // awaitBack waits until db1 is a replica after a rewind, and compares its tables.
 func (x *comeback) awaitBack(id uint64) {
 	x.n.Await("the end of the rewind", func(s api.Status) bool {
-		return s.Rewinds != nil && s.Rewinds.Last.ID == id && s.Rewinds.Last.Step == switchover.RewindDone
+		return s.Rewinds != nil && s.Rewinds.Last.ID == id && s.Rewinds.Last.Step == roster.RewindDone
 	})
 	awaitReads(x.t, x.n, x.one, "")
 	rig.AwaitValue(x.t, x.one, "SELECT COUNT(*) FROM d.t", fmt.Sprint(id-1))

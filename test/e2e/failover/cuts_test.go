@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 	mysql "kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/semisync"
@@ -274,7 +274,7 @@ func (x *partitions) moment(r *rand.Rand) string {
 	before := x.lastSwitch()
 	ctx, cancel := context.WithTimeout(x.t.Context(), 10*time.Second)
 	defer cancel()
-	var now switchover.Switch
+	var now roster.Switch
 	err := wait.Until(ctx, func() error {
 		now = x.lastSwitch()
 		return wait.That(now.ID != before.ID && (len(now.Took) >= steps || now.Ended()), "the step is %q", now.Step)
@@ -283,14 +283,14 @@ func (x *partitions) moment(r *rand.Rand) string {
 		return "late"
 	}
 	rig.Pause(x.t.Context(), some/4)
-	if now.Step == switchover.StepFailed {
+	if now.Step == roster.StepFailed {
 		return fmt.Sprintf("after a failover that failed (%s)", now.Error)
 	}
 	return fmt.Sprintf("when a failover had reached the step %q", now.Step)
 }
 
 // lastSwitch returns the newest switch that a node knows.
-func (x *partitions) lastSwitch() (last switchover.Switch) {
+func (x *partitions) lastSwitch() (last roster.Switch) {
 	for _, n := range x.c.Nodes {
 		if sw, err := api.OpGetSwitchover.Call(context.Background(), n.API()); err == nil &&
 			(sw.Started.After(last.Started) || sw.ID == last.ID && len(sw.Took) > len(last.Took)) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
@@ -61,7 +61,7 @@ func TestGalera(t *testing.T) {
 // sourcesOf returns the names of the servers that `kingbus server list` shows as the source.
 func sourcesOf(t *testing.T, n *rig.Node) (names []string) {
 	t.Helper()
-	var list []switchover.Listed
+	var list []fleet.Listed
 	if err := json.Unmarshal([]byte(n.Insist("server", "list", "--json")), &list); err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/test/kit/wait"
 )
@@ -62,7 +62,7 @@ func (r *round) checkDecision() {
 	if r.current == r.source {
 		return
 	}
-	var sw switchover.Switch
+	var sw roster.Switch
 	r.await("the last switch", func(api.Status) (err error) {
 		sw, err = r.lastSwitch()
 		return err

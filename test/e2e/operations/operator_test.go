@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/test/kit/rig"
@@ -108,7 +108,7 @@ func (r *round) keepDown() {
 
 // rejoinAll makes each former source a replica.
 func (r *round) rejoinAll() {
-	var list []switchover.Listed
+	var list []fleet.Listed
 	r.await("the list of servers", func(api.Status) (err error) {
 		if list, err = api.OpListServers.Call(context.Background(), r.lastLeader.API()); err != nil {
 			return err

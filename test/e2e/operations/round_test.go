@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/switchover"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -126,7 +126,7 @@ func (r *round) look() (api.Status, error) {
 }
 
 // lastSwitch returns the last switch. It returns an error while one is in progress.
-func (r *round) lastSwitch() (sw switchover.Switch, err error) {
+func (r *round) lastSwitch() (sw roster.Switch, err error) {
 	sw, err = api.OpGetSwitchover.Call(context.Background(), r.lastLeader.API())
 	if api.HasCode(err, api.CodeNotFound) { // there was none yet
 		return sw, nil

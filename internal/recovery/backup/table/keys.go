@@ -93,7 +93,10 @@ func (r review) leaveKey(child Name, name string) {
 	for _, e := range elements {
 		if e.kind == foreignKey && e.name == name {
 			r.byHand = append(r.byHand, Program{
-				Kind: "foreign key", Name: name, name: child, create: "ALTER TABLE " + child.quoted() + " ADD " + e.text,
+				Kind:   "foreign key",
+				Name:   name,
+				name:   child,
+				create: "ALTER TABLE " + child.quoted() + " ADD " + e.text,
 			})
 		}
 	}

@@ -1,0 +1,267 @@
+package detect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
+	"kingbus/internal/health/verdict"
+	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/raftlog/vfs"
+	"kingbus/internal/settings/variable"
+)
+
+// Monitor collects the facts for the verdict. Each node watches how a managed source ends (watchdog.go).
+// The leader also stores the source's guarantee, and checks which server could replace it (survey.go).
+type Monitor struct {
+	cfg    MonitorConfig
+	fleet  *fleet.Fleet
+	others meta.Section[*watchReport]
+	// commits has the connection of watchCommits, which must not wait for other work.
+	commits  mysqlctl.Pool
+	surveys  *surveys
+	attempts meta.Section[*AttemptReport]
+	record   pauseRecord
+	pause    *countdown
+	ports    meta.Section[*portReport]
+	port     atomic.Pointer[portReport] // nil without primary-listen
+
+	// marked means that an emergency may have left marks since findEmergencies has looked.
+	marked atomic.Bool
+
+	mu       sync.Mutex
+	own      watchReport
+	opened   uint64    // counts the watchdogs that began after a gap
+	answered time.Time // when own.Answers was set
+}
+
+// MonitorConfig has what a Monitor needs.
+type MonitorConfig struct {
+	// Name is that of the node.
+	Name    string
+	Fleet   *fleet.Fleet
+	Reports *meta.Reports
+	Log     *slog.Logger
+	// FS and Dir are the data directory of the node.
+	FS  vfs.FS
+	Dir string
+	// Attempt is what the Runner of the node reports.
+	Attempt *Attempt
+	// ReportNow sends this node's report to the others without delay.
+	ReportNow func()
+	// Watchdog opens the sessions with the source. direct is that of mysqlctl.Watchdog. Optional.
+	Watchdog func(context.Context, mysqlctl.Server) (w Watchdog, direct bool, err error)
+	// Every is the time between two looks at the link and the settings. Optional.
+	Every time.Duration
+}
+
+// watchReport is a node's report about the source.
+type watchReport struct {
+	// UUID is the server_uuid of the source to which the other fields belong.
+	UUID string `json:"uuid"`
+	// Open means that the node has the sessions of a watchdog. Direct is that of mysqlctl.Watchdog.
+	Open   bool `json:"open,omitempty"`
+	Direct bool `json:"direct,omitempty"`
+	// Crash and Shutdown are how these sessions have ended. Shutdown is set until the settings have it.
+	Crash    bool `json:"crash,omitempty"`
+	Shutdown bool `json:"shutdown,omitempty"`
+	// Watched means that the node has had a watchdog since a moment at which kingbus had all confirmed commits.
+	// It stays when that watchdog ends with the link.
+	Watched bool `json:"watched,omitempty"`
+	// Paused means that the node was stopped cleanly, and does not know yet what has happened meanwhile. It holds
+	// for any source: see unwatched.go.
+	Paused bool `json:"paused,omitempty"`
+	// Epoch is that of the stream when the sessions ended. Crash and Watched count only until the next epoch.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Candidate and NoCandidate are those of verdict.Facts. Only the leader sets them.
+	Candidate   string `json:"candidate,omitempty"`
+	NoCandidate string `json:"no_candidate,omitempty"`
+	// Unimported is that of verdict.Facts. Only the leader sets it.
+	Unimported string `json:"unimported,omitempty"`
+	// Stalled is that of verdict.Facts. Only the leader sets it.
+	Stalled bool `json:"stalled,omitempty"`
+	// Silent is Link.silent. Only the leader sets it.
+	Silent bool `json:"silent,omitempty"`
+	// Answers means that the source answers at its managed address, while a majority cannot follow it. Only
+	// the leader sets it.
+	Answers bool `json:"answers,omitempty"`
+}
+
+// NewMonitor returns a Monitor, and begins the exchange of its reports.
+func NewMonitor(cfg MonitorConfig) *Monitor {
+	cfg.Every = cmp.Or(cfg.Every, fleet.LinkEvery)
+	if cfg.Watchdog == nil {
+		cfg.Watchdog = func(ctx context.Context, s mysqlctl.Server) (Watchdog, bool, error) {
+			w, err := cfg.Fleet.Dial.Watchdog(ctx, s)
+			return w, err == nil && w.Direct, err
+		}
+	}
+	m := &Monitor{
+		cfg:    cfg,
+		record: pauseRecord{fs: cfg.FS, dir: cfg.Dir},
+		fleet:  cfg.Fleet,
+		others: meta.NewSection[*watchReport](cfg.Reports, "watch"),
+	}
+	m.own.Paused = m.record.exists()
+	m.surveys, m.pause = newSurveys(cfg.Reports), &countdown{fleet: cfg.Fleet, log: cfg.Log}
+	m.attempts = meta.NewSection[*AttemptReport](cfg.Reports, "attempt")
+	m.attempts.Report(cfg.Attempt.last.Load)
+	m.ports = meta.NewSection[*portReport](cfg.Reports, "port")
+	m.ports.Report(m.port.Load)
+	m.others.Report(m.report)
+	return m
+}
+
+// Run collects facts until ctx ends. It begins with the first managed server, so that other clusters
+// have no timers for this.
+func (m *Monitor) Run(ctx context.Context) error {
+	var pause sync.WaitGroup
+	defer pause.Wait()
+	pause.Go(func() { m.pause.countPause(ctx) })
+	for now := m.fleet.Now(); ; {
+		servers, err := now.Servers()
+		if err != nil || len(servers) > 0 {
+			break
+		}
+		if now, err = m.fleet.Store.Await(ctx, now.Revision); err != nil {
+			return nil //nolint:nilerr // closing, or failed
+		}
+	}
+	defer m.fleet.Close()
+	var group sync.WaitGroup
+	defer group.Wait()
+	group.Go(func() { m.watch(ctx) })
+	group.Go(func() { m.fleet.NoteProgress(ctx) })
+	group.Go(func() { m.resumeWatch(ctx) })
+	for _, work := range []func(context.Context){
+		m.keepGuarantee, m.noteDrained, m.findEmergencies, m.settleCauses, m.survey, m.watchCommits,
+	} {
+		group.Go(func() { fleet.WhileLeading(ctx, m.fleet.Stream, work) })
+	}
+	return nil
+}
+
+func (m *Monitor) report() *watchReport {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	own := m.own
+	own.Answers = own.Answers && time.Since(m.answered) < fleet.SlowTime
+	if own != (watchReport{UUID: own.UUID}) {
+		return &own
+	}
+	return nil
+}
+
+// update changes this node's report about a source.
+func (m *Monitor) update(uuid string, change func(*watchReport)) {
+	m.mu.Lock()
+	was := m.own
+	if m.own.UUID != uuid {
+		m.own = watchReport{UUID: uuid, Paused: was.Paused}
+	}
+	change(&m.own)
+	changed := m.own != was
+	m.mu.Unlock()
+	if changed {
+		m.cfg.ReportNow()
+	}
+}
+
+// seen combines the reports of all nodes about a source.
+func (m *Monitor) seen(uuid string) (all watchReport) {
+	epoch := m.fleet.Stream.Status().Epoch
+	add := func(r *watchReport) {
+		all.Paused = all.Paused || r != nil && r.Paused
+		if r == nil || r.UUID != uuid {
+			return
+		}
+		all.Watched = all.Watched || r.Watched && (r.Open || r.Epoch >= epoch)
+		all.Open, all.Direct = all.Open || r.Open, all.Direct || r.Open && r.Direct
+		all.Crash, all.Shutdown = all.Crash || r.Crash && r.Epoch >= epoch, all.Shutdown || r.Shutdown
+		all.Stalled, all.Answers = all.Stalled || r.Stalled && r.Open, all.Answers || r.Answers
+		all.Silent = all.Silent || r.Silent
+		all.Unimported = cmp.Or(r.Unimported, all.Unimported)
+		if r.Candidate != "" || r.NoCandidate != "" {
+			all.Candidate, all.NoCandidate = r.Candidate, r.NoCandidate
+		}
+	}
+	for _, r := range m.others.All() {
+		add(r)
+	}
+	add(m.report()) // last, because the report of an old leader stays for a while
+	return all
+}
+
+// Verdict returns the verdict from what this node knows now.
+func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.Facts()) }
+
+// Objection returns why kingbus must not replace the source by itself, now that it is lost. The error has
+// the next step.
+func (m *Monitor) Objection() error {
+	f := m.Facts()
+	f.Linked, f.Stalled, f.Promoting = false, false, false
+	f.NoCandidate, f.AnswersAt = "", "" // the failover checks the servers again, and alive has just asked the source
+	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
+		why := cmp.Or(v.Obstacle, v.Text)
+		return fmt.Errorf("the source is lost, and kingbus does not replace it by itself: %s. To go on: %s", why,
+			cmp.Or(v.Next, "`kingbus source failover`"))
+	}
+	return nil
+}
+
+// Facts returns the facts behind Verdict.
+func (m *Monitor) Facts() verdict.Facts {
+	link, values := m.fleet.Host.Link(), m.fleet.Host.Variables()
+	source, managed := m.fleet.LastSource()
+	seen := m.seen(source.UUID) // before the settings: a shutdown leaves the reports when it is stored
+	now, st := m.fleet.Now(), m.fleet.Stream.Status()
+	last, _ := now.Unattended() // the Runner logs the error
+	f := verdict.Facts{
+		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,
+		AcceptLoss: values.FailoverAcceptLoss, Linked: link.Followed, Stopped: link.Stopped,
+		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: st.Executed.IsMaria(),
+		Guarantee: link.Guarantee, Witnessed: seen.Direct, Delay: values.FailoverDelay, Pause: m.pause.pauseLeft(now),
+		Replaced: now.LimitReached(values.FailoverLimit, time.Now()), Limit: values.FailoverLimit,
+		Candidate: seen.Candidate, NoCandidate: seen.NoCandidate, Stalled: seen.Stalled,
+		Imported: !st.Imported.IsEmpty(), Unimported: seen.Unimported,
+		Findings: m.surveys.knownFindings(), Accepted: now.Accepted,
+	}
+	f.Promoting = f.Switching && last.Step != roster.StepUndo
+	if link.Silent() || seen.Silent && link.Heard.IsZero() {
+		f.Linked = false
+	}
+	if !managed {
+		return f
+	}
+	f.Waiting = m.waiting(now, st.Epoch, f.Linked)
+	f.Backlog, f.Detection = m.surveys.knownBacklog(st.Epoch), closedAfter
+	f.Emergency = now.Source.Emergency
+	f.Unguarded = now.Unguarded(source)
+	f.Unwatched = seen.Paused && !seen.Watched && m.needsWatchdog(source)
+	if seen.Answers {
+		f.AnswersAt = source.Address()
+	}
+	f.Guarantee = fleet.GuaranteeOf(now, source.UUID, link)
+	scarce := ""
+	if link.User == source.User { // the findings are about the managing account
+		scarce = textOf(f.Findings, health.LowQuota, source.Name)
+	}
+	f.Ports, f.ShutOut = m.uncheckedPorts(scarce), textOf(f.Findings, health.NoAccount, source.Name)
+	switch stop, stopped := now.Source.Shutdown(source.UUID); {
+	case seen.Shutdown, stopped && !stop.Read:
+		f.Ending = verdict.EndShutdown
+	case stopped:
+		f.Ending = verdict.EndRead
+	case seen.Crash:
+		f.Ending = verdict.EndCrash
+	}
+	return f
+}

@@ -1,0 +1,102 @@
+package detect
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/replication/source"
+)
+
+// A source with a full disk answers and sends heartbeats, but its commits hang. The link cannot tell that
+// from an idle source. So while the binlog stands still, the leader asks a managed source for its commits.
+
+const (
+	// stallEvery is the time between two such questions.
+	stallEvery = 5 * time.Second
+	// stallAfter is how long a commit may take. Each stallRows changed rows add a second, because the
+	// server shows no progress while it writes a large transaction to its binlog.
+	stallAfter = 15 * time.Second
+	stallRows  = 20_000
+)
+
+// stallClock measures how long the same commit is in progress. The zero value is ready to use.
+type stallClock struct {
+	connection string
+	since      time.Time
+}
+
+// stalled takes the oldest commit at the source, and reports whether that commit hangs.
+func (s *stallClock) stalled(now time.Time, c mysqlctl.Commit) bool {
+	const rounding = 2 * time.Second
+	// The age includes the statement before its commit. It only shows that a later statement has begun.
+	if c.Connection != s.connection || c.Age+rounding < now.Sub(s.since) {
+		s.connection, s.since = c.Connection, now
+	}
+	return c.Connection != "" && now.Sub(s.since) >= stallAfter+time.Duration(c.Rows/stallRows)*time.Second
+}
+
+// watchCommits runs on the leader. It reports whether the commits of a managed source hang.
+func (m *Monitor) watchCommits(ctx context.Context) {
+	var source mysqlctl.Server
+	set := func(stalled bool) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if stalled && !m.own.Stalled {
+			m.cfg.Log.Warn("commits at the source make no progress", "server", source.Name)
+		}
+		m.own.Stalled = stalled && m.own.UUID == source.UUID
+	}
+	defer set(false)
+	defer m.commits.Close()
+	var clock stallClock
+	var end binlog.Position
+	for notify.Pause(ctx, notify.Next(stallEvery)) {
+		wasSource, wasEnd := source, end
+		source, _ = m.fleet.LastSource()
+		end = m.fleet.Stream.Status().SourceEnd
+		var oldest mysqlctl.Commit
+		// An open watchdog shows that the source answers, so these logins cannot get the node blocked.
+		if source == wasSource && end == wasEnd && m.hasWatchdog(source.UUID) {
+			oldest = m.oldestCommit(ctx, source, clock)
+		}
+		set(clock.stalled(time.Now(), oldest))
+	}
+}
+
+// Stalled reports whether this node leads, and finds that the commits of the source hang.
+func (m *Monitor) Stalled() bool {
+	own := m.report()
+	return own != nil && own.Stalled
+}
+
+// hasWatchdog reports whether this node has a watchdog at a source.
+func (m *Monitor) hasWatchdog(uuid string) bool {
+	own := m.report()
+	return own != nil && own.UUID == uuid && own.Open
+}
+
+// oldestCommit returns the oldest commit at the source. It returns none if the source is lost.
+//
+// Commits that hang soon use up all connections, also the one for administrators. A source in that state
+// commits nothing although the link works, so that counts as a commit that goes on hanging. So does
+// silence, because an account statement that hangs blocks logins and this question.
+func (m *Monitor) oldestCommit(ctx context.Context, s mysqlctl.Server, clock stallClock) (oldest mysqlctl.Commit) {
+	err := m.commits.Lasting(m.fleet.Dial).On(ctx, s, func(c mysqlctl.Conn) (err error) {
+		oldest, err = c.OldestCommit(ctx)
+		return err
+	})
+	locked := source.IsSilent(err) && !fleet.Refused(err) && !m.fleet.Stream.Status().Node.Full
+	if (source.IsFull(err) || locked) && m.fleet.Host.Link().Hears() {
+		return mysqlctl.Commit{Connection: cmp.Or(clock.connection, "unknown"), Age: math.MaxInt64 / 2}
+	}
+	if err != nil {
+		m.cfg.Log.Debug("cannot ask the source for its commits", "server", s.Name, "error", err)
+	}
+	return oldest
+}

@@ -1,0 +1,40 @@
+package detect
+
+import (
+	"testing"
+	"time"
+
+	"kingbus/internal/failover/mysqlctl"
+)
+
+func TestStallClock(t *testing.T) {
+	type commit = mysqlctl.Commit
+	for name, tc := range map[string]struct {
+		at   func(time.Duration) commit
+		want time.Duration // the time of the first alarm, or 0
+	}{
+		"idle":  {func(time.Duration) commit { return commit{} }, 0},
+		"hangs": {func(d time.Duration) commit { return commit{Connection: "7", Age: d, Rows: 1} }, stallAfter},
+		"hangs after a long statement": {
+			func(d time.Duration) commit { return commit{Connection: "7", Age: time.Hour + d} }, stallAfter,
+		},
+		"hangs with a million rows": {
+			func(d time.Duration) commit { return commit{Connection: "7", Age: d, Rows: 1e6} }, 65 * time.Second,
+		},
+		"short commits without a binlog": {func(time.Duration) commit { return commit{Connection: "7"} }, 0},
+		"long statements of many clients": {
+			func(d time.Duration) commit { return commit{Connection: d.String(), Age: time.Hour} }, 0,
+		},
+	} {
+		var clock stallClock
+		var got time.Duration
+		for d, began := time.Duration(0), time.Now(); d < time.Hour && got == 0; d += stallEvery {
+			if clock.stalled(began.Add(d), tc.at(d)) {
+				got = d
+			}
+		}
+		if got != tc.want {
+			t.Errorf("%s: the alarm comes after %s, want %s", name, got, tc.want)
+		}
+	}
+}

@@ -1,0 +1,129 @@
+package fleet
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/raftlog/meta"
+)
+
+// This file reads and remembers what package health needs to compare the accounts of applications.
+
+const (
+	// maxShutOut limits the accounts of one server in the settings.
+	maxShutOut = 100
+	// clientMemory is how long an account counts as in use after the leader has last seen a client.
+	clientMemory = time.Hour
+	// A command looks for short connections for watchTime, with watchPause between two looks.
+	watchTime  = time.Second
+	watchPause = 20 * time.Millisecond
+)
+
+// addUsers reads the accounts of a server. Regular work does that only after a change. After an error, they are hidden.
+func (r Reader) addUsers(ctx context.Context, s mysqlctl.Server, st *instance.State) {
+	switch {
+	case !st.Controllable():
+		return
+	case !r.regular:
+		_ = r.add(ctx, s, st, instance.Users, 2*CheckTime)
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*CheckTime)
+	defer cancel()
+	r.fleet.poller.mu.Lock()
+	last := r.fleet.poller.users[s.Address()]
+	r.fleet.poller.mu.Unlock()
+	st.Hide(instance.Users, "")
+	_ = r.On(ctx, s, func(c mysqlctl.Conn) error { return last.Add(ctx, c, st, time.Now()) })
+	remember(r.fleet.poller, &r.fleet.poller.users, s, last)
+}
+
+// against returns a server as the replacement of a source, as far as accounts go. source is nil for the source itself.
+func (f *Fleet) against(l *Listed, source *instance.State) *health.Case {
+	c := f.caseOf(l)
+	c.Source = source
+	return &c
+}
+
+// addClients reads the clients of the source, unless all replicas have its accounts.
+func (r Reader) addClients(ctx context.Context, source *Listed, list []Listed) {
+	if !slices.ContainsFunc(list, func(l Listed) bool {
+		return l.Name != source.Name && l.Priority != mysqlctl.Never && r.fleet.against(&l, &source.state).MayShutOut()
+	}) {
+		return
+	}
+	for began := time.Now(); r.add(ctx, source.login, &source.state, instance.Clients, CheckTime) == nil; {
+		enough := r.regular || source.state.CountsLogins() || time.Since(began) >= watchTime
+		if enough || !notify.Pause(ctx, watchPause) {
+			return
+		}
+	}
+}
+
+// rememberShutOut stores which applications cannot log in to each server. list has the result of a survey.
+func (r Reader) rememberShutOut(ctx context.Context, list []Listed, source string) error {
+	stored, next, from := r.fleet.Now().ShutOut, roster.ShutOut{}, &instance.State{}
+	if i := slices.IndexFunc(list, func(l Listed) bool { return l.Source }); i >= 0 {
+		from = &list[i].state
+	}
+	for _, l := range list {
+		var found []health.Application
+		switch {
+		case l.Name == source && !l.state.Knows(instance.Users):
+			found = stored[l.Name]
+		case l.Name == source: // its applications cannot log in, so they cannot be seen
+			found = r.fleet.against(&l, nil).ShutOut()
+		case l.Priority != mysqlctl.Never:
+			found = r.fleet.poller.inUse(r.fleet.against(&l, from).ShutOut(), from)
+		}
+		if len(found) > 0 {
+			next[l.Name] = found[:min(len(found), maxShutOut)]
+		}
+	}
+	if !slices.ContainsFunc(list, func(l Listed) bool { return l.Name == source }) && stored[source] != nil {
+		next[source] = stored[source]
+	}
+	var value json.RawMessage
+	if len(next) > 0 {
+		value = meta.Encode(next)
+	} else if stored == nil {
+		return nil
+	}
+	if string(value) == string(r.fleet.Now().Values[roster.ShutOutKey]) {
+		return nil
+	}
+	return r.fleet.Store.PutIf(ctx, roster.ShutOutKey, value,
+		func(now *roster.Roster) bool { return now.Idle() == nil })
+}
+
+// inUse removes the applications that a source has not had for clientMemory. A new leader begins to count again.
+func (p *poller) inUse(all []health.Application, source *instance.State) []health.Application {
+	if !source.Knows(instance.Clients) {
+		return all
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.seen == nil {
+		p.seen = map[string]time.Time{}
+	}
+	// An older time is from an earlier leadership, or of an account that was repaired.
+	maps.DeleteFunc(p.seen, func(_ string, at time.Time) bool { return time.Since(at) > clientMemory+time.Minute })
+	connected := map[string]bool{}
+	for _, client := range source.Clients {
+		connected[client.User] = true
+	}
+	return slices.DeleteFunc(all, func(a health.Application) bool {
+		if connected[a.User] || p.seen[a.User].IsZero() {
+			p.seen[a.User] = time.Now()
+		}
+		return time.Since(p.seen[a.User]) > clientMemory
+	})
+}

@@ -1,0 +1,165 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/settings/variable"
+)
+
+// This file gives package health what the cluster knows about a server. All callers judge through it.
+
+// origin is the source that a replica would replace.
+type origin struct {
+	Listed
+	// lost means that state is only what the cluster remembers.
+	lost bool
+}
+
+// liveOrigin judges a server as the source.
+func (f *Fleet) liveOrigin(l *Listed) origin {
+	l.Findings = f.Alone(l)
+	return origin{Listed: *l}
+}
+
+func (f *Fleet) lostOrigin(s mysqlctl.Server) origin {
+	return origin{Listed{login: s, state: f.LastState(s)}, true}
+}
+
+// LastState returns what the cluster remembers of a source that does not answer.
+func (f *Fleet) LastState(s mysqlctl.Server) instance.State {
+	last := f.Stream.Status().Source
+	stored, known := f.Now().Source.Guarantee(s.UUID)
+	st := instance.Of(last.Variables, s.Maria())
+	st.Version, st.SemiSync = last.Version, st.SemiSync || known && stored.SemiSync || f.Host.Link().SemiSync
+	if !f.poller.lastFilter(s).Restore(&st) {
+		st.Known |= instance.BinlogFilter // then a replica without a filter is the safe choice
+	}
+	return st
+}
+
+// caseOf returns a server as the source.
+func (f *Fleet) caseOf(l *Listed) health.Case {
+	link, now := f.Host.Link(), f.Stream.Status()
+	c := health.Case{State: l.state, Name: l.Name, Managing: true, Pinned: link.Pinned, Accepted: f.Store.Accepted()}
+	c.Rewinds = f.Host.Variables().Rejoin == variable.RejoinRewind
+	c.Own = link.Users
+	c.Standing = health.Standing{
+		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
+		Unverified: f.Now().Of(l.Name).Unverified, Distrust: f.Now().Distrust(l.login, l.seen),
+		Remembered: f.Now().ShutOut[l.Name],
+	}
+	if former, _ := f.Now().Former(l.Name); f.Rejoins() || former.Rewound {
+		c.Left = former.Left
+	}
+	c.Never = l.Priority == mysqlctl.Never
+	if l.state.Variables[health.ProxyNetworks] != "" {
+		c.Nodes = NodeAddresses(f.Host.Nodes(), l.login.Host)
+	}
+	if refusal := outsideHistory(now, l.state.Executed); refusal != nil {
+		c.OutsideHistory = refusal.Reason
+	}
+	return c
+}
+
+// replicaCase returns a server as the replacement of a source.
+func (r Reader) replicaCase(ctx context.Context, l *Listed, from origin) health.Case {
+	errant := func() gtid.Set {
+		known := from.state.Executed.Clone()
+		known.AddSet(r.fleet.Stream.Status().WithImported())
+		return l.state.Errant(known)
+	}
+	var err error
+	switch { // the server may be ahead of what this node has seen
+	case errant().IsEmpty():
+	case !from.lost:
+		var newer instance.State
+		newer, err = r.Read(ctx, from.login, instance.GTIDs)
+		from.state.Executed = newer.Executed
+	case r.fleet.rehearses:
+		err = r.fleet.Stream.CatchUp(ctx)
+	}
+	c := r.fleet.caseOf(l)
+	c.Source, c.Final, c.Surplus = &from.state, from.lost, errant()
+	if !c.Surplus.IsEmpty() && c.Rewinding == "" {
+		c.Emptied, c.Harm = r.harmOf(ctx, l.login, c.Surplus)
+		c.Harm = cmp.Or(err, c.Harm)
+	}
+	return c
+}
+
+// judgeAll judges the servers that have answered. The replicas are judged for a switchover if the source
+// is among them, and otherwise for a failover.
+func (r Reader) judgeAll(ctx context.Context, list []Listed) {
+	s, managed := r.fleet.LastSource()
+	from := r.fleet.lostOrigin(s)
+	for i := range list {
+		l := &list[i]
+		switch l.Source = l.Source && !r.fleet.Replaced(l.Name); {
+		case l.Source:
+			r.addClients(ctx, l, list)
+			from = r.fleet.liveOrigin(l)
+		case l.Name == s.Name && l.err == nil:
+			r.fleet.liveOrigin(l)
+		}
+	}
+	each(list, func(l *Listed) {
+		switch {
+		case l.err != nil || l.Source:
+		case from.lost && (!managed || l.Name == s.Name):
+			l.Obstacle = "the present source is not a managed server, or kingbus does not follow it yet"
+		default:
+			r.judge(ctx, l, from)
+		}
+	})
+}
+
+// judge adds the findings of a replica, why it cannot replace the source, and what will not work if it does.
+func (r Reader) judge(ctx context.Context, l *Listed, from origin) {
+	l.Findings = health.Judge(r.replicaCase(ctx, l, from))
+	if err := refusal(l, from, roster.Switch{}); err != nil {
+		l.Obstacle = err.Error()
+	}
+	for _, f := range l.Findings.Open().Without(from.blocks() | health.Unready | health.ClaimCDC | health.Remark) {
+		if f.ID == "not_innodb" { // it concerns only a copy
+			continue
+		}
+		if !from.Findings.Contains(f.ID) || f.ID == health.BinlogFilter { // otherwise, nothing gets worse
+			l.Warnings = append(l.Warnings, f.Line())
+		}
+	}
+}
+
+// blocks returns the effect that keeps a replica from replacing this source.
+func (o origin) blocks() health.Effect {
+	if o.lost {
+		return health.BlocksFailover
+	}
+	return health.BlocksSwitchover
+}
+
+// refusal returns why a replica cannot replace the source, unless the operator has overruled that.
+func refusal(l *Listed, from origin, sw roster.Switch) error {
+	own := slices.DeleteFunc(l.Findings.With(from.blocks()), func(f health.Finding) bool {
+		return f.ID == health.OtherVersion && sw.Older ||
+			(f.ID == health.LockedOut || f.ID == health.NoAccount) && sw.LockOut ||
+			sw.Overrules(f.ID) || f.ID == health.PriorityNever && sw.Promoted
+	})
+	if err := from.Findings.With(
+		health.BlocksSwitchover,
+	).Refusal(); err != nil &&
+		len(own.With(health.BlocksControl)) == 0 {
+		return fmt.Errorf("kingbus cannot replace the present source: %w", err)
+	}
+	return own.Refusal()
+}
+
+// Alone returns the findings of a server without a comparison with the source.
+func (f *Fleet) Alone(l *Listed) health.Findings { return health.Judge(f.caseOf(l)) }

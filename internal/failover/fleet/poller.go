@@ -1,0 +1,141 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+)
+
+// poller has a node's one lasting connection to each managed server, and what is too costly to read each
+// time. The regular work of the leader, the console and load balancers share it. A command and a step of a
+// switch log in themselves. The zero value is ready to use.
+type poller struct {
+	pool     mysqlctl.Pool
+	progress progress
+
+	mu      sync.Mutex
+	filters map[string]instance.LastFilter // by address
+	harms   map[string]harm                // by address
+	users   map[string]instance.LastUsers  // by address
+	// seen is when the leader has last seen each user in roster.ShutOutKey.
+	seen map[string]time.Time
+}
+
+// harm is the result of mysqlctl.Conn.Harmless, which needs a login of its own.
+type harm struct {
+	of      gtid.Set
+	emptied []string
+	err     error
+	at      time.Time
+}
+
+// Reader reads and judges servers for one purpose.
+type Reader struct {
+	mysqlctl.Connector
+	fleet *Fleet
+	// regular means that a result of the last minute is good enough.
+	regular bool
+	// filterTime limits the query for a binlog filter. 0 means that the filter has to be known.
+	filterTime time.Duration
+}
+
+// Polling returns the reader for regular work.
+func (f *Fleet) Polling() Reader {
+	return Reader{f.poller.pool.Lasting(f.Dial), f, true, CheckTime}
+}
+
+// Asking returns a reader with new logins, and the function that ends them.
+func (f *Fleet) Asking(filterTime time.Duration) (r Reader, done func()) {
+	pool := &mysqlctl.Pool{}
+	return Reader{pool.Brief(f.Dial), f, false, filterTime}, pool.Close
+}
+
+// Read reads a server. It asks for the binlog filter only once for each start of the server.
+func (r Reader) Read(ctx context.Context, s mysqlctl.Server, parts instance.Part) (st instance.State, err error) {
+	first := parts &^ (instance.BinlogFilter | instance.Tables | instance.Users)
+	if parts&instance.BinlogFilter != 0 {
+		first |= instance.Uptime
+	}
+	err = r.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+		st, err = instance.Read(ctx, c, first)
+		return err
+	})
+	if err == nil && parts&instance.BinlogFilter != 0 {
+		err = r.addFilter(ctx, s, &st)
+	}
+	if err == nil && parts&instance.Users != 0 {
+		r.addUsers(ctx, s, &st)
+	}
+	if err == nil && parts&instance.Tables != 0 {
+		_ = r.add(ctx, s, &st, instance.Tables, 2*r.filterTime) // the state says that it is hidden
+	}
+	return st, err
+}
+
+// add reads a part that can take long. After an error, the part is hidden.
+func (r Reader) add(
+	ctx context.Context, s mysqlctl.Server, st *instance.State, part instance.Part, limit time.Duration,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(limit, SlowTime))
+	defer cancel()
+	st.Hide(part, "")
+	return r.On(ctx, s, func(c mysqlctl.Conn) error { return st.Add(ctx, c, part) })
+}
+
+func (r Reader) addFilter(ctx context.Context, s mysqlctl.Server, st *instance.State) error {
+	last, now := r.fleet.poller.lastFilter(s), time.Now()
+	if st.Uptime-time.Second <= now.Sub(last.At) { // it may have restarted since; Uptime has whole seconds
+		last = instance.LastFilter{}
+	}
+	if last.Restore(st) || r.filterTime > 0 && !last.Due(now) {
+		return nil
+	}
+	err := r.add(ctx, s, st, instance.BinlogFilter, r.filterTime)
+	last.Note(*st, now)
+	remember(r.fleet.poller, &r.fleet.poller.filters, s, last)
+	if err != nil && r.filterTime == 0 {
+		return fmt.Errorf("read the binlog filter: %w. %s", err, ForceAdvice)
+	}
+	return nil
+}
+
+func (p *poller) lastFilter(s mysqlctl.Server) instance.LastFilter {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.filters[s.Address()]
+}
+
+// harmOf returns the result of mysqlctl.Conn.Harmless.
+func (r Reader) harmOf(ctx context.Context, s mysqlctl.Server, errant gtid.Set) (emptied []string, _ error) {
+	r.fleet.poller.mu.Lock()
+	last := r.fleet.poller.harms[s.Address()]
+	r.fleet.poller.mu.Unlock()
+	if r.regular && last.of.Equal(errant) && time.Since(last.at) < time.Minute {
+		return last.emptied, last.err
+	}
+	var found error
+	err := r.On(ctx, s, func(c mysqlctl.Conn) error {
+		emptied, found = c.Harmless(ctx, errant)
+		return ctx.Err()
+	})
+	if err == nil {
+		remember(r.fleet.poller, &r.fleet.poller.harms, s, harm{errant, emptied, found, time.Now()})
+	}
+	return emptied, cmp.Or(err, found)
+}
+
+// remember stores a value in one of the maps of a poller.
+func remember[T any](p *poller, in *map[string]T, s mysqlctl.Server, value T) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if *in == nil {
+		*in = map[string]T{}
+	}
+	(*in)[s.Address()] = value
+}

@@ -1,0 +1,111 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/base/input"
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/replication/source"
+)
+
+// Promoted returns the managed server that kingbus should follow in place of a source that accepts no
+// writes. Another tool has promoted that server, or all members of its cluster accept writes. Promoted
+// returns "" if there is none.
+func (f *Fleet) Promoted(ctx context.Context) (string, error) {
+	name, _, err := f.promoted(ctx)
+	return name, err
+}
+
+// promoted is Promoted. If servers accept writes and kingbus follows none, why has the reason and the
+// next step.
+func (f *Fleet) promoted(ctx context.Context) (name, why string, err error) {
+	list, err := f.Roles(ctx)
+	link, now := f.Host.Link(), f.Stream.Status()
+	for i := range list { // replication does not bring imported transactions, so waiting does not help
+		list[i].Lacks = list[i].Lacks.Subtract(now.Imported)
+	}
+	name, why = chooseWritable(list, source.NodeFollowed(now.Source), link.Followed && !link.Silent())
+	from, known := f.LastSource()
+	if name == "" || !known || from.Name != name {
+		return name, why, err
+	}
+	if slices.ContainsFunc(list, func(l Listed) bool { return l.Address() == f.Host.Source() }) {
+		return "", "", err // kingbus already tries to follow it
+	}
+	return "", f.UnmanagedError().Error(), err // it only has the server_id of the source
+}
+
+// chooseWritable is the decision of promoted. followed is the source, and linked means that its binlog
+// still arrives.
+func chooseWritable(list []Listed, followed source.Node, linked bool) (name, why string) {
+	var writable []Listed
+	var reasons []string
+	for _, l := range list {
+		switch {
+		case !l.state.Knows(instance.Channels) && !l.Source: // it may be a replica
+		case l.State == nil || l.State.ReadOnly || l.State.Replicating && !l.Source:
+		case l.seen.Crash != "" && !l.Source:
+			reasons = append(reasons, l.Name+": "+health.Crashed(l.Name, l.seen.Crash, l.Maria()).Line())
+		case l.Inconsistent:
+		case l.state.Member.CutOff:
+			reasons = append(reasons, l.Name+": it is cut off from the majority of its cluster")
+		case l.Source:
+			return "", ""
+		default:
+			writable = append(writable, l)
+		}
+	}
+	// That other members of a cluster accept writes says nothing about a source that does not answer.
+	answers := slices.ContainsFunc(list, func(l Listed) bool { return l.Source })
+	several := len(writable) > 1
+	if several && linked && !answers {
+		return "", ""
+	}
+	if several && !oneCluster(writable) {
+		var names []string
+		for _, l := range writable {
+			names = append(names, l.Name)
+		}
+		return "", fmt.Sprintf("%s accept writes, and are not members of one cluster. Choose one with "+
+			"`kingbus source switch NAME --promoted`", strings.Join(names, ", "))
+	}
+	for _, l := range writable {
+		reason := l.unfit(followed, several)
+		if reason == "" {
+			return l.Name, ""
+		}
+		reasons = append(reasons, l.Name+": "+reason)
+	}
+	return "", strings.Join(reasons, "; ")
+}
+
+// oneCluster reports whether all servers are members of the same cluster.
+func oneCluster(list []Listed) bool {
+	cluster := list[0].state.Member.Cluster
+	return cluster != "" && !slices.ContainsFunc(list, func(l Listed) bool { return l.state.Member.Cluster != cluster })
+}
+
+// unfit returns why kingbus does not follow a server that accepts writes, or "". several means that
+// other members of its cluster accept writes, too.
+func (l Listed) unfit(followed source.Node, several bool) string {
+	byHand := ". `kingbus source switch " + input.Shell(l.Name) + " --promoted` follows it anyway"
+	switch p := l.node.Unfit(followed); {
+	case p != nil:
+		return p.Reason + ". To go on, " + p.Action
+	case !l.Lacks.IsEmpty() && l.node.Cluster != "":
+		return "it lacks transactions that kingbus has: " + l.Lacks.Line() + ". To go on, " + source.GaleraBehind
+	case !l.Lacks.IsEmpty():
+		return "it lacks transactions that kingbus has: " + l.Lacks.Line() + ". Wait until it has applied them, " +
+			"or let it replicate them from kingbus"
+	case several && followed.Cluster != "" && l.state.Member.Cluster != followed.Cluster:
+		return "it is not in the Galera cluster of the source. `kingbus source switch " + input.Shell(l.Name) +
+			" --promoted` chooses it"
+	case several && l.state.Member.Unsynced != "":
+		return l.state.Member.Unsynced + byHand
+	}
+	return ""
+}

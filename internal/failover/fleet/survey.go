@@ -1,0 +1,101 @@
+package fleet
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
+	"kingbus/internal/health/verdict"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/settings/variable"
+)
+
+// Survey is the result of one survey.
+type Survey struct {
+	// These are Candidate, NoCandidate and Unimported of verdict.Facts.
+	Candidate, None, Unimported string
+	// Findings has those of the source first.
+	Findings health.Findings
+	// Likely is the server that a failover would try, even if it is far behind. It may be nil.
+	Likely *Listed
+}
+
+// Survey judges all servers, and predicts the choice of a failover.
+func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
+	r, ofSource := f.Polling(), sourceParts
+	if link := f.Host.Link(); !link.Followed || link.Silent() { // the result must not wait for a lost source
+		ofSource = 0
+	}
+	list, _ := r.lookAll(ctx, ofSource, replicaParts) // the Runner logs the error
+	r.judgeAll(ctx, list)
+	_ = r.rememberShutOut(ctx, list, source.Name) // the next survey tries again
+	var replicas []Listed
+	var hindered health.Findings
+	for _, l := range list {
+		if l.err != nil && l.Name != source.Name {
+			l.Findings = health.Findings{health.Unreachable(l.Name, l.Error)}
+		}
+		if l.Name == source.Name { // the verdict has its own rules for a bypass
+			hindered = l.Findings.With(health.ClaimFailover).Without(health.Bypass)
+			s.Findings = slices.Concat(l.Findings, s.Findings)
+		} else {
+			replicas, s.Findings = append(replicas, l), append(s.Findings, l.Findings...)
+		}
+	}
+	s.Unimported = r.unimported(replicas)
+	candidate, err := r.best(replicas, health.Unfit)
+	tried, _ := r.best(replicas, health.BlocksFailover) // "" after an error
+	mode := f.Host.Variables().Failover
+	for i, l := range replicas {
+		if l.Name == tried && mode != variable.FailoverFollow {
+			s.Likely = &replicas[i]
+		}
+	}
+	switch {
+	case mode == variable.FailoverFollow:
+		_, s.None, _ = f.promoted(ctx) // the Runner logs the error
+	case err != nil:
+		s.None = strings.ReplaceAll(err.Error(), "\n", "; ")
+		if s.Likely != nil && mode == variable.FailoverAuto {
+			s.Candidate, s.None = tried, tried+": "+s.Likely.Findings.With(health.Unfit).Line()
+		}
+	case mode == variable.FailoverAuto && len(hindered) > 0:
+		s.Candidate, s.None = candidate, source.Name+": "+hindered.Line()
+	default:
+		s.Candidate = candidate
+	}
+	return s
+}
+
+// backlogTime limits how long MeasureBacklog watches an applier.
+const backlogTime = time.Second
+
+// MeasureBacklog measures how fast a server applies what it lacks. Only a backlog shows that: an applier without
+// one is as fast as the source. So a server that lacks nothing gets no query. The result is nil after an error.
+func (f *Fleet) MeasureBacklog(ctx context.Context, l Listed) *verdict.Backlog {
+	now := f.Stream.Status()
+	report := &verdict.Backlog{Server: l.Name}
+	if l.state.Lacks(now.Executed).IsEmpty() {
+		return report
+	}
+	lacks := func() (uint64, error) {
+		st, err := f.Polling().Read(ctx, l.login, instance.GTIDs)
+		return st.Lacks(now.Executed).Count(), err
+	}
+	left, err := lacks() // the survey may have waited for another server since
+	report.Transactions = left
+	began := time.Now()
+	for at := backlogTime / 16; at <= backlogTime && left > 0 && err == nil; at *= 2 {
+		notify.Pause(ctx, max(time.Millisecond, at-time.Since(began)))
+		left, err = lacks()
+		report.Rate = float64(report.Transactions-min(left, report.Transactions)) / time.Since(began).Seconds()
+	}
+	if err != nil {
+		return nil
+	}
+	return report
+}

@@ -1,0 +1,172 @@
+package rejoin
+
+import (
+	"context"
+	"errors"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/raftlog/journal"
+	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/settings/variable"
+)
+
+// leftError is why kingbus leaves a server to an operator. Without final, a setting or a grant can change that.
+type leftError struct {
+	why   string
+	final bool
+}
+
+func (e *leftError) Error() string { return e.why }
+
+// rejoin makes a former source a replica, or begins its rewind, or stores why it does neither. With last, any error
+// is such a reason. This is no operator's attention: see Store.attend.
+func (a *Automatic) rejoin(ctx context.Context, s mysqlctl.Server, seen *roster.Roster, last bool) error {
+	f, noted := seen.Former(s.Name)
+	if !noted {
+		return roster.ErrChanged
+	}
+	st, err := a.fleet.Polling().Read(ctx, s, instance.Settings|instance.GTIDs|instance.Channels)
+	if err != nil {
+		return err
+	}
+	stored := a.fleet.Stream.Status().WithImported()
+	if st.Replicating && !st.Channel.Foreign() || !f.Had.ContainsSet(st.Executed.Intersect(stored)) ||
+		a.fleet.Host.Source() == s.Address() { // it has had a role since
+		return a.fleet.Store.Replace(ctx, seen, roster.FormerPrefix+s.Name, nil)
+	}
+	if f.Final {
+		return nil
+	}
+	errant := st.Errant(stored)
+	if err = untouched(f, s, st, stored); err == nil && !errant.IsEmpty() {
+		if err = a.rewindByItself(ctx, s, f, errant); err == nil {
+			a.log.Info("rewinding a former source", "server", s.Name, "gtids", errant.Line())
+			return nil
+		}
+		if errors.As(err, new(*leftError)) && f.Left == "" && a.attachFormer(ctx, s, seen) == nil {
+			return nil // its errant transactions change no data
+		}
+	} else if err == nil {
+		err = a.attachFormer(ctx, s, seen)
+	}
+	var left *leftError
+	switch {
+	case errors.As(err, &left):
+	case err != nil && last, errors.Is(err, roster.ErrNeedsCopy), errors.Is(err, mysqlctl.ErrCopying):
+		left = &leftError{err.Error(), true}
+	default:
+		return err
+	}
+	if f.Left != roster.Clip(left.why) {
+		a.log.Warn("leaving a former source to an operator", "server", s.Name, "reason", left.why)
+	}
+	f.Left, f.Final, f.Errant = roster.Clip(left.why), left.final, errant
+	return a.fleet.Store.Replace(ctx, seen, roster.FormerPrefix+s.Name, meta.Encode(f))
+}
+
+// untouched returns a *leftError if somebody has given the server another use, or if its data may have changed.
+func untouched(f roster.Former, s mysqlctl.Server, st instance.State, stored gtid.Set) error {
+	switch {
+	case st.UUID != s.UUID:
+		return &leftError{"another server answers at its address", true}
+	case !st.ReadOnly:
+		return &leftError{"it was made writable after kingbus had fenced it", true}
+	case st.Channel.Foreign() || len(st.Others) > 0:
+		return &leftError{"it has a replication channel that kingbus has not set up", true}
+	case !st.Lacks(f.Had).IsEmpty():
+		return &leftError{"it has lost transactions since it was the source", true}
+	case f.Vanished && !mysqlctl.Durable(st), f.Doubt != "" && st.Variables["innodb_flush_log_at_trx_commit"] == "0":
+		return &leftError{"its data may not match its GTIDs after a crash, because sync_binlog or " +
+			"innodb_flush_log_at_trx_commit is not 1. Compare its tables with the source's, or load a new copy", true}
+	case f.Left != "" && !st.Errant(stored).Equal(f.Errant):
+		return &leftError{"its transactions have changed since it came back", true}
+	}
+	return nil
+}
+
+// attachFormer makes a server a replica as long as its record is unchanged.
+func (a *Automatic) attachFormer(ctx context.Context, s mysqlctl.Server, seen *roster.Roster) error {
+	allowed := func(ctx context.Context) error {
+		err := a.rejoiner.mayChange(s.Name)(ctx)
+		if err == nil && !a.fleet.Now().Same(seen, roster.FormerPrefix+s.Name) {
+			err = roster.ErrChanged
+		}
+		return errors.Join(err, ctx.Err())
+	}
+	if err := a.rejoiner.AttachServer(ctx, s, allowed); err != nil {
+		return err
+	}
+	a.log.Info("a server has rejoined", "server", s.Name)
+	a.note(ctx, journal.Event{Kind: journal.ServerRejoined, What: s.Name + " became a replica of kingbus"})
+	return a.fleet.Store.Replace(ctx, seen, roster.FormerPrefix+s.Name, nil)
+}
+
+const mayBeConfirmed = "clients may have got a confirmation for its errant transactions, because "
+
+// mayRewind returns a *leftError unless the settings and the end of a former source allow an automatic rewind.
+func (a *Automatic) mayRewind(s mysqlctl.Server, f roster.Former) error {
+	switch exception := health.MariaRewind(); {
+	case f.Rewound:
+		return &leftError{"it has got errant transactions after its rewind", true}
+	case a.fleet.Host.Variables().Rejoin != variable.RejoinRewind:
+		return &leftError{"it has errant transactions, and the setting rejoin is clean", false}
+	case f.Doubt != "":
+		return &leftError{mayBeConfirmed + f.Doubt, true}
+	case s.Maria() && !a.fleet.Store.Accepted().Covers(exception):
+		return &leftError{mayBeConfirmed + "MariaDB can confirm a commit that waits. `" + exception.AcceptCommand() +
+			"` accepts that", false}
+	}
+	return nil
+}
+
+// rewindByItself begins a rewind if no client has got a confirmation for the errant transactions.
+func (a *Automatic) rewindByItself(ctx context.Context, s mysqlctl.Server, f roster.Former, errant gtid.Set) error {
+	if err := a.mayRewind(s, f); err != nil {
+		return err
+	}
+	var last gtid.Set
+	err := a.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
+		last, err = c.LoggedIn(ctx, f.File)
+		return err
+	})
+	switch {
+	case wire.IsCode(err, erCommandFailed):
+		return &leftError{mayBeConfirmed + "its binlog does not show a restart after the file " + f.File, true}
+	case err != nil:
+		return err
+	case !last.ContainsSet(errant):
+		return &leftError{mayBeConfirmed + "it may have written some after its restart: " +
+			errant.Subtract(last).Line(), true}
+	case f.Left == "": // later, an operator may be connected
+		if _, err := a.rejoiner.quiet(ctx, s, a.rejoiner.mayChange(s.Name)); err != nil {
+			return err
+		}
+	}
+	d, err := a.rejoiner.draftRewind(ctx, s)
+	switch {
+	case err != nil:
+	case !d.Plan.Errant.Equal(errant):
+		return roster.ErrChanged
+	case mysqlctl.RepeatsSession(d.file):
+		return &leftError{mayBeConfirmed + "one session has committed several of them", true}
+	default:
+		d.Automatic = true
+		err = a.rejoiner.beginRewind(ctx, s, &d)
+	}
+	var refusal *mysqlctl.RewindRefusal
+	switch {
+	case !errors.As(err, &refusal):
+		return err
+	case refusal.Fix != "":
+		return &leftError{"it cannot be rewound: " + refusal.Why + ". To allow that: " + refusal.Fix, false}
+	}
+	return &leftError{"it needs a rebuild: " + refusal.Why, true}
+}
+
+// erCommandFailed is the error of SHOW BINLOG EVENTS for a missing file (ER_ERROR_WHEN_EXECUTING_COMMAND).
+const erCommandFailed = 1220

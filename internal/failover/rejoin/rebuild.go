@@ -1,0 +1,242 @@
+package rejoin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/storage/stream"
+)
+
+// A server with transactions that kingbus never received cannot become a replica. MySQL's CLONE
+// plugin then replaces all data of the server with a copy of another one. The plugin continues
+// without the connection that started it, and refuses a second copy at the same time. So kingbus
+// needs no state for this. Each request starts the copy, or finds that it is running or complete.
+
+// Rebuild is the progress of a rebuild.
+type Rebuild struct {
+	// From is the server whose data is copied.
+	From string `json:"from,omitempty"`
+	// Started reports that this request has started the copy. If an earlier request had also
+	// started one, that copy has failed.
+	Started bool `json:"started,omitempty"`
+	// Done reports that the server is a replica of kingbus.
+	Done bool `json:"done,omitempty"`
+	// Down reports that the copy is complete, but that no supervisor has started the server again.
+	Down bool `json:"down,omitempty"`
+	// Warnings are why the server may lack rows after the copy.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// cloneTime limits how long a request waits for the end of a copy.
+const cloneTime = 5 * time.Second
+
+// erCloneRunning is an error of CLONE (mysqld_error.h).
+const erCloneRunning = 3634
+
+// Rebuild replaces the data of a managed server with a copy of another one, and makes the server a
+// replica of kingbus. Repeat the call until the rebuild is done. lose has the transactions that may
+// get lost: those that kingbus never received. If the server has others, too, Rebuild changes
+// nothing.
+func (j *Rejoiner) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebuild, error) {
+	p, err := j.planCopy(ctx, name, &lose)
+	if err != nil {
+		return Rebuild{}, err
+	}
+	if p.Done {
+		return p.Rebuild, j.Attach(ctx, name)
+	}
+	if err := j.fleet.Store.TakeOver(ctx, p.to); err != nil {
+		return Rebuild{}, err
+	}
+	if p.unverified != nil || !p.copying { // a copy that runs may have another donor
+		if err := j.fleet.Store.Put(ctx, roster.UnverifiedPrefix+name, p.unverified); err != nil {
+			return Rebuild{}, err
+		}
+	}
+	if err := j.rememberDelay(ctx, p); err != nil {
+		return Rebuild{}, err
+	}
+	if err := j.fleet.NoteCopy(ctx, p.to, p.copied); err != nil {
+		return Rebuild{}, err
+	}
+	r, s, donor := p.Rebuild, p.to, p.donor
+	limit, cancel := context.WithTimeout(ctx, cloneTime)
+	defer cancel()
+	allowed := func(ctx context.Context) error {
+		_, err := j.fleet.IdleReplica(ctx, name)
+		return err
+	}
+	err = j.fleet.Dial.On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor, allowed) })
+	switch {
+	case wire.IsCode(err, wire.ErRestartRefused):
+		r.Down = true
+	case wire.IsCode(err, wire.ErOptionPreventsStatement): // the leader has just fenced the old source, see fenceFormer
+	case wire.Alive(err) && !wire.IsCode(err, erCloneRunning),
+		errors.Is(err, roster.ErrBusy),
+		errors.Is(err, fleet.ErrSource),
+		errors.Is(err, mysqlctl.ErrSpared):
+		return Rebuild{}, err
+	}
+	r.Started = limit.Err() != nil
+	return r, nil // the copy continues, or the server restarts
+}
+
+// PlanRebuild returns the donor and the warnings of a rebuild, or why it would be refused. It changes nothing.
+func (j *Rejoiner) PlanRebuild(ctx context.Context, name string) (Rebuild, error) {
+	p, err := j.planCopy(ctx, name, nil)
+	p.Done = false // the server needs no copy, but may not be a replica yet
+	return p.Rebuild, err
+}
+
+// copyPlan is what a rebuild does next.
+type copyPlan struct {
+	Rebuild
+	to, donor mysqlctl.Server
+	copying   bool
+	copied    gtid.Set // the transactions of the donor
+	// unverified is the value for roster.UnverifiedPrefix, or nil.
+	unverified json.RawMessage
+}
+
+// planCopy finds all obstacles of a rebuild. lose may be nil if the server is not changed.
+func (j *Rejoiner) planCopy(ctx context.Context, name string, lose *gtid.Set) (p copyPlan, err error) {
+	if err := j.fleet.Stream.CatchUp(ctx); err != nil {
+		return p, err
+	}
+	servers, err := j.fleet.Store.Servers()
+	if err == nil {
+		p.to, err = j.fleet.Replica(name)
+	}
+	if err != nil {
+		return p, err
+	}
+	rewind, barred := j.fleet.Now().Unfinished(p.to)
+	if barred && rewind.Error == "" {
+		return p, fmt.Errorf("%s: %w", name, rewind.Bar(p.to))
+	}
+	r, done := j.fleet.Asking(fleet.CheckTime)
+	defer done()
+	err = r.On(ctx, p.to, func(c mysqlctl.Conn) (err error) {
+		p.copying, err = c.Copying(ctx)
+		return err
+	})
+	if err != nil {
+		return p, err
+	}
+	const parts = instance.Settings | instance.GTIDs | instance.Privileges | instance.BinlogFilter | instance.Detached
+	to := r.Look(ctx, p.to, parts)
+	// The server may have transactions from a node that is ahead of this one.
+	if err := cmp.Or(to.Err(), j.fleet.Stream.CatchUp(ctx)); err != nil {
+		return p, err
+	}
+	now := j.fleet.Stream.Status()
+	if err := mayRebuild(to.Read(), now, lose); err != nil {
+		return p, fmt.Errorf("%s: %w", name, err)
+	}
+	p.Done = !p.copying && to.Read().Errant(now.WithImported()).IsEmpty() &&
+		!fleet.NeedsCopy(now, to.Read().Executed) && to.Observed().Crash == "" &&
+
+		(!barred || replacedBy(rewind, to.Read(), now))
+	if p.Done {
+		return p, nil
+	}
+	if err := health.OfRecipient(to.Read()).Refusal(); err != nil && !p.copying {
+		return p, fmt.Errorf("%s: %w", name, err)
+	}
+	donor, err := r.Donor(ctx, to, servers)
+	p.donor, p.From, p.copied = donor.Login(), donor.Name, donor.Read().Executed
+	var doubts []string
+	for _, f := range donor.Findings.With(health.Doubt) {
+		doubts, p.Warnings = append(doubts, f.Text), append(p.Warnings, donor.Name+": "+f.Line())
+		p.unverified = meta.Encode(roster.Clip("its donor was " + donor.Name + ", and " + strings.Join(doubts, "; ")))
+	}
+	for _, f := range j.fleet.Alone(&to).Open() {
+		if f.ID == health.BinlogFilter {
+			p.Warnings = append(p.Warnings, name+": "+f.Text+". The copy replaces such databases, too: dump them first")
+		}
+	}
+	return p, err
+}
+
+// mayRebuild returns an error unless only the transactions in lose would be lost.
+func mayRebuild(st instance.State, now stream.Status, lose *gtid.Set) error {
+	var more gtid.Set
+	if lose != nil {
+		more = st.Executed.Subtract(now.WithImported()).Subtract(*lose)
+	}
+	switch {
+	case strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)):
+		return fleet.ErrSource
+	case !st.ReadOnly:
+		return errors.New("it still accepts writes, which would be lost; `kingbus server rejoin` makes it read-only")
+	case !more.IsEmpty():
+		return fmt.Errorf("%w, and that were not saved: %s", ErrSurplus, more.Line())
+	case st.MariaDB():
+		return errors.New("MariaDB has no CLONE plugin. " + mysqlctl.MariaRebuild)
+	}
+	return nil
+}
+
+// replacedBy reports whether a server has got a copy from after the rewind began. No step of a rewind gives it newer
+// transactions. Without newer ones in kingbus, the last step alone leaves exactly the kept ones.
+func replacedBy(w roster.RewindRecord, st instance.State, now stream.Status) bool {
+	stored := now.WithImported()
+	newer := stored.Subtract(w.Plan.Keep)
+	lacks := st.Lacks(stored)
+	return st.Errant(stored).IsEmpty() && !fleet.NeedsCopy(now, st.Executed) &&
+		(lacks.IsEmpty() || lacks.Intersect(w.Plan.Keep).IsEmpty() && !lacks.ContainsSet(newer))
+}
+
+// liftBar ends a failed rewind if its server has been rebuilt.
+func (j *Rejoiner) liftBar(ctx context.Context, s mysqlctl.Server) error {
+	w, unfinished := j.fleet.Now().Unfinished(s)
+	if !unfinished || w.Error == "" {
+		return nil
+	}
+	return j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		if copying, err := c.Copying(ctx); err != nil || copying {
+			return err
+		}
+		st, now, err := j.compare(ctx, c)
+		if err != nil || !replacedBy(w, st, now) {
+			return err
+		}
+		return j.finishRewind(ctx, w, roster.RewindRebuilt)
+	})
+}
+
+// rememberDelay stores the delay of a server before a copy replaces its channel.
+func (j *Rejoiner) rememberDelay(ctx context.Context, p copyPlan) error {
+	if p.copying {
+		return nil
+	}
+	st, err := j.fleet.Dial.Probe(ctx, p.to)
+	if err != nil || st.Channel.Delay() == 0 { // an earlier copy may have removed it
+		return err
+	}
+	return j.putDelay(ctx, p.to.Name, st.Channel.Delay())
+}
+
+// putDelay stores the delay that a server gets with its next channel. 0 removes it.
+func (j *Rejoiner) putDelay(ctx context.Context, name string, delay time.Duration) error {
+	var value json.RawMessage
+	if delay > 0 {
+		value = meta.Encode(delay)
+	} else if j.fleet.Now().Of(name).Delay == 0 {
+		return nil
+	}
+	return j.fleet.Store.Put(ctx, roster.DelayPrefix+name, value)
+}

@@ -1,0 +1,60 @@
+package roster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"kingbus/internal/health"
+	"kingbus/internal/raftlog/meta"
+)
+
+// maxAccepted limits the accepted findings of a cluster.
+const maxAccepted = 100
+
+// ErrNotAccepted is returned for a code that no operator has accepted.
+var ErrNotAccepted = errors.New("no such finding is accepted")
+
+// Accepted returns the findings that operators have accepted.
+func (s *Store) Accepted() health.Accepted { return s.Now().Accepted }
+
+// Accept accepts findings. Those of an unverified copy and of a crash end, because the next one is another matter.
+func (s *Store) Accept(ctx context.Context, findings health.Findings) error {
+	return s.Update(ctx, func(now *Roster) (Change, error) {
+		all, values := slices.Clone(now.Accepted), Change{}
+		if err := acceptCrashes(now, findings, values); err != nil {
+			return nil, err
+		}
+		for _, f := range findings {
+			if f.ID == health.UnverifiedCopy {
+				values[UnverifiedPrefix+f.Server] = nil
+			} else if f.ID != health.CrashedUnsynced && !all.Covers(f) {
+				all = append(all, f.Acceptance())
+				values[acceptedKey] = meta.Encode(all)
+			}
+		}
+		if len(all) > maxAccepted {
+			return nil, fmt.Errorf(
+				"at most %d findings can be accepted: `kingbus finding revoke` removes some",
+				maxAccepted,
+			)
+		}
+		if len(values) == 0 {
+			return nil, nil
+		}
+		return values, nil
+	})
+}
+
+// Revoke ends the acceptance of all findings with a code.
+func (s *Store) Revoke(ctx context.Context, id string) error {
+	return s.Update(ctx, func(now *Roster) (Change, error) {
+		all := slices.Clone(now.Accepted)
+		rest := slices.DeleteFunc(all, func(a health.Acceptance) bool { return a.ID == id })
+		if len(rest) == len(all) {
+			return nil, fmt.Errorf("%.80q: %w", id, ErrNotAccepted)
+		}
+		return Change{acceptedKey: meta.Encode(rest)}, nil
+	})
+}

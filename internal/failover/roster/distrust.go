@@ -1,0 +1,84 @@
+package roster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+
+	"kingbus/internal/base/input"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/storage/history"
+	"kingbus/internal/storage/stream"
+)
+
+// Observed is what a server has shown of itself. The zero value adds no reason to distrust it.
+type Observed struct {
+	// Removed is the result of RewoundIn for its GTIDs.
+	Removed *history.Refusal
+	// Crash is the ID of its Unsynced if it has restarted since, or "".
+	Crash string
+}
+
+// Distrust returns why the data of a server may not match its GTIDs.
+func (r *Roster) Distrust(s mysqlctl.Server, seen Observed) health.Distrust {
+	d := health.Distrust{Crash: seen.Crash, SkipsSyncs: seen.Crash == "" && r.SkipsSyncs(s.UUID)}
+	if err := r.Barred(s); err != nil {
+		d.Rewinding = err.Error()
+	}
+	if seen.Removed != nil {
+		d.Removed = seen.Removed.Reason
+	}
+	return d
+}
+
+// Gate returns an error if a reason to distrust a server blocks a use of it: see health.Distrust.Gate. The error
+// names the way on. A server that is not managed needs only an address or a UUID.
+func (r *Roster) Gate(use health.Effect, s mysqlctl.Server, seen Observed) error {
+	if w, found := r.Unfinished(s); found && s.Name == "" {
+		s.Name, s.UUID = w.Server, w.UUID
+	}
+	refusal := r.Distrust(s, seen).Gate(use, s.Name, s.Maria()).Refusal()
+	if refusal == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", s.Name, cmp.Or(r.Barred(s), refusal)) // the API has a code for a rewind
+}
+
+// RewoundIn returns why a server has removed transactions whose GTIDs were used again, or nil. Until then, they are
+// errant transactions.
+func RewoundIn(now stream.Status, executed gtid.Set) *history.Refusal {
+	return now.Rewinds.Check(executed.Intersect(now.Executed), now.Histories.Current(), now.HistoryNow())
+}
+
+// Unreadable returns an error if a server must get no reads, because its rewind is unfinished. The server may have
+// several addresses, so Unreadable asks for its mysqlctl.Server.UUID while there is such a rewind.
+func (s *Store) Unreadable(address string, identify func() (string, error)) error {
+	now := s.Now()
+	if !slices.ContainsFunc(now.Rewinds, RewindRecord.unfinished) {
+		return nil
+	}
+	uuid, err := identify()
+	if err != nil {
+		return err
+	}
+	host, port, _ := net.SplitHostPort(address) // the UUID is enough
+	number, _ := strconv.ParseUint(port, 10, 16)
+	return now.Gate(health.BlocksReads, mysqlctl.Server{Host: host, Port: uint16(number), UUID: uuid}, Observed{})
+}
+
+// ErrNeedsCopy is returned for a server that the nodes refuse until it has other data.
+var ErrNeedsCopy = errors.New("it needs a new copy of the data")
+
+// CopyAdvice adds the next step to the error of a server that the nodes have refused.
+func CopyAdvice(name string, maria bool, refused error) error {
+	how := "`kingbus server rejoin " + input.Shell(name) + " --rebuild` makes it"
+	if maria {
+		how = mysqlctl.MariaRebuild
+	}
+	return fmt.Errorf("%w. So %w. %s", refused, ErrNeedsCopy, how)
+}

@@ -1,0 +1,47 @@
+package roster
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"kingbus/internal/raftlog/journal"
+	"kingbus/internal/raftlog/meta"
+)
+
+// RejoinEvents returns the events about rewinds and former sources in a change of the settings.
+func RejoinEvents(settings meta.Settings, values Change) (events []journal.Event) {
+	before, change := Read(settings), Read(meta.Settings{Values: values})
+	for _, w := range change.Rewinds {
+		switch {
+		case w.ID == 0: // it is removed
+		case before.Values[w.Key()] == nil && w.unfinished():
+			events = append(events, journal.Event{
+				Kind: journal.RewindBegun, What: fmt.Sprintf("rewind %d of %s", w.ID, w.Server),
+				Cause: "it has the errant transactions " + w.Plan.Errant.Line(),
+			})
+		case before.Values[w.Key()] == nil: // from the archive
+		case w.Step == RewindDone:
+			events = append(events, journal.Event{
+				Kind: journal.RewindDone,
+				What: fmt.Sprintf("%s was rewound; `kingbus server rewinds %d` has the transactions", w.Server, w.ID),
+			})
+		case w.Shown().Step == RewindFailed:
+			events = append(events, journal.Event{
+				Kind: journal.RewindFailed, What: fmt.Sprintf("rewind %d of %s was given up", w.ID, w.Server),
+				Cause: w.Error, Next: "`kingbus server list` says how to go on",
+			})
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		name, former := strings.CutPrefix(key, FormerPrefix)
+		was, _ := before.Former(name)
+		if f, _ := change.Former(name); former && f.Left != "" && f.Left != was.Left {
+			events = append(events, journal.Event{
+				Kind: journal.RejoinDeclined, What: "kingbus leaves " + name + " to an operator", Cause: f.Left,
+			})
+		}
+	}
+	return events
+}

@@ -1,0 +1,60 @@
+package roster
+
+import (
+	"context"
+	"fmt"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/raftlog/meta"
+)
+
+// Former describes a server that kingbus itself has left without a role: a replaced source, or a rewound
+// server. kingbus rejoins no other server by itself. The record ends when the server has been a replica.
+type Former struct {
+	// Had are the transactions that it shared with kingbus.
+	Had gtid.Set `json:"had"`
+	// File is the binlog file in which it crashed. Otherwise, Doubt is why clients may have got a confirmation for its
+	// errant transactions.
+	File  string `json:"file,omitempty"`
+	Doubt string `json:"doubt,omitempty"`
+	// Vanished means that no node has seen its process end, so its machine may have lost power.
+	Vanished bool `json:"vanished,omitempty"`
+	// Rewound means that a rewind has ended. The server then becomes a replica with any setting.
+	Rewound bool `json:"rewound,omitempty"`
+	// Left is why kingbus has left the server to an operator, when it had the transactions Errant. With Final, kingbus
+	// does not try again.
+	Left   string   `json:"left,omitempty"`
+	Errant gtid.Set `json:"errant"`
+	Final  bool     `json:"final,omitempty"`
+}
+
+// putFormer adds the record of the old source to the change that stores a step.
+func (s *Switch) putFormer(now *Roster, values Change) {
+	f, noted := now.Former(s.From)
+	switch key := FormerPrefix + s.From; {
+	case s.Step == StepFence && s.Former != nil:
+		values[key] = meta.Encode(s.Former)
+	case noted && s.Step == StepDone && s.Error != "":
+		f.Had, _ = gtid.ParseAnySet(s.Executed) // catchUp has checked it
+		values[key] = meta.Encode(f)
+	case noted && s.Ended():
+		values[key] = nil
+	}
+	if _, noted := now.Former(s.To); noted && s.Step == StepDone {
+		values[FormerPrefix+s.To] = nil
+	}
+}
+
+// TakeOver keeps the leader from rejoining a server whose data an operator replaces.
+func (s *Store) TakeOver(ctx context.Context, server mysqlctl.Server) error {
+	return s.Update(ctx, func(now *Roster) (Change, error) {
+		if w, unfinished := now.Unfinished(server); unfinished && w.Error == "" {
+			return nil, fmt.Errorf("%s: %w", server.Name, w.Bar(server))
+		}
+		if now.Values[FormerPrefix+server.Name] == nil {
+			return nil, nil
+		}
+		return Change{FormerPrefix + server.Name: nil}, nil
+	})
+}

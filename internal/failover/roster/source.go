@@ -1,0 +1,80 @@
+package roster
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/raftlog/meta"
+)
+
+// Source has what a failover depends on, so that it survives a restart of all nodes.
+type Source struct {
+	// Emergency is set from when a leader learns of an emergency, until kingbus protects the source again.
+	Emergency bool
+	// Chain is zero if its value is missing or unreadable. Then no source with a channel becomes writable after a
+	// restart.
+	Chain mysqlctl.Chain
+
+	guarantee                 Guarantee
+	shutdown                  Shutdown
+	hasGuarantee, hasShutdown bool
+	events                    map[string]bool
+	eventsErr                 error
+}
+
+// Guarantee is the value of GuaranteeKey: the source's verdict.Guarantee when a leader last had a
+// link.
+type Guarantee struct {
+	UUID     string   `json:"uuid"`
+	SemiSync bool     `json:"semi_sync"`
+	Risks    []string `json:"risks,omitempty"`
+	Bypasses []string `json:"bypasses,omitempty"`
+	// Unread means that kingbus has not caught up since the source could last confirm commits without it.
+	Unread bool `json:"lapsed,omitempty"`
+}
+
+// Shutdown is the value of ShutdownKey. It exists from a shutdown of the source until kingbus has
+// caught up with it after its start.
+type Shutdown struct {
+	UUID string `json:"uuid"`
+	// ID is random. So the leader does not remove a later shutdown than the one it has examined.
+	ID string `json:"id"`
+	// Read means that kingbus has read the binlog to its end.
+	Read bool `json:"read,omitempty"`
+}
+
+// Guarantee returns the stored guarantee, and whether it is that of the server with a server_uuid.
+func (s *Source) Guarantee(uuid string) (Guarantee, bool) {
+	g := s.guarantee
+	g.Risks, g.Bypasses = slices.Clip(g.Risks), slices.Clip(g.Bypasses) // callers append to them
+	return g, s.hasGuarantee && strings.EqualFold(g.UUID, uuid)
+}
+
+// Strict reports whether the stored guarantee has no bypass. A new source inherits the guarantee of the old
+// one until the leader has stored its own.
+func (s *Source) Strict() bool {
+	return s.hasGuarantee && s.guarantee.SemiSync && len(s.guarantee.Bypasses) == 0
+}
+
+// Shutdown returns the stored shutdown, and whether it is that of the server with a server_uuid.
+func (s *Source) Shutdown(uuid string) (Shutdown, bool) {
+	return s.shutdown, s.hasShutdown && strings.EqualFold(s.shutdown.UUID, uuid)
+}
+
+// Events returns the scheduled events like mysqlctl.Conn.Events. It returns nil until a leader has asked for them.
+func (s *Source) Events() (map[string]bool, error) {
+	if s.eventsErr != nil {
+		return nil, fmt.Errorf("the events of the source in the settings of the cluster: %w", s.eventsErr)
+	}
+	return s.events, nil
+}
+
+// StoreEmergency records an emergency. The value is random, so that the leader does not remove a later emergency
+// than the one it has examined.
+func (s *Store) StoreEmergency(ctx context.Context) error {
+	return s.Put(ctx, EmergencyKey, meta.Encode(rand.Text()))
+}

@@ -1,0 +1,272 @@
+package routing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+	"time"
+
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/storage/stream"
+)
+
+// Stored is what a node has of the source's binlog. The leader sends it to other nodes, so the names in
+// JSON must not change.
+type Stored struct {
+	GTIDs gtid.Set `json:"gtids"`
+	// UUID is the server in whose binlog File and Pos are.
+	UUID string `json:"uuid"`
+	File string `json:"file"`
+	Pos  uint64 `json:"pos"`
+}
+
+// StoredIn returns what a stream has.
+func StoredIn(st stream.Status) Stored {
+	return Stored{st.WithImported(), mysqlctl.UUIDOf(st.Source), st.SourceEnd.File, st.SourceEnd.Pos}
+}
+
+// hasWritten reports whether kingbus has all commits, including those that waited.
+func (s Stored) hasWritten(c instance.Commits) bool { return fleet.HasAll(s.GTIDs, c.Written) }
+
+// hasCompleted reports whether kingbus has all commits that the server may have confirmed.
+func (s Stored) hasCompleted(c instance.Commits) bool {
+	return s.GTIDs.ContainsSet(c.Completed) || s.hasWritten(c) ||
+		strings.EqualFold(s.UUID, c.UUID) && c.End != (binlog.Position{}) && c.End.File == s.File && c.End.Pos <= s.Pos
+}
+
+// ProverConfig has what the prover for a source needs.
+type ProverConfig struct {
+	// Address is that of the source. Dial logs in there.
+	Address string
+	Dial    func(context.Context) (mysqlctl.Conn, error)
+	// Leader returns what the leader has. This node may lag, or have a full disk.
+	Leader func(context.Context) (Stored, error)
+	// Emergency is that of the node. Optional.
+	Emergency *Emergency
+	Log       *slog.Logger
+}
+
+const (
+	// sampleTime limits the statements of one proof, and a login.
+	sampleTime = 4 * time.Second
+	// leaderTime limits a request to the leader, which may hang.
+	leaderTime = 500 * time.Millisecond
+	// refusedRetry is the pause after the source has refused a session.
+	refusedRetry = 5 * time.Second
+)
+
+// Prover returns the source of proofs for the port of applications.
+func (r *Router) Prover(cfg ProverConfig) primaryproxy.Prover {
+	return &prover{cfg: cfg, router: r, fleet: r.fleet}
+}
+
+type prover struct {
+	cfg     ProverConfig
+	router  *Router
+	fleet   *fleet.Fleet
+	conn    mysqlctl.Conn // has no Client without a session
+	refused time.Time     // when the source last refused a session; zero after a login
+	refusal string        // its error
+	// pending is an earlier sample with commits that kingbus lacked. Under load, that is true of each new one.
+	pending sample
+	proof   primaryproxy.Proof
+}
+
+// sample has all commits of the source before a time.
+type sample struct {
+	instance.Commits
+	at time.Time
+}
+
+// Close implements primaryproxy.Prover.
+func (p *prover) Close() {
+	if p.conn.Client != nil {
+		_ = p.conn.Close()
+	}
+	p.conn, p.pending, p.proof = mysqlctl.Conn{}, sample{}, primaryproxy.Proof{}
+}
+
+// Prove implements primaryproxy.Prover.
+func (p *prover) Prove(ctx context.Context, held bool) primaryproxy.Proof {
+	proof := p.prove(ctx, held)
+	proof.Refusal = p.refusal
+	return proof
+}
+
+func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
+	changed := p.fleet.Stream.SettingsChanged()
+	strict := p.fleet.Strict() // first, because the settings of the next source say nothing about this one
+	if !p.current() {
+		return primaryproxy.Proof{Gone: true}
+	}
+	if !strict || p.cfg.Emergency.Open() {
+		p.Close()
+		p.refused, p.refusal = time.Time{}, ""
+		return primaryproxy.Proof{Exempt: true, Revoked: changed}
+	}
+	now, err := p.sample(ctx, held)
+	link := p.fleet.Host.Link()
+	linked := link.Followed && !link.Stopped
+	switch {
+	case errors.Is(err, errNoSession) && linked: // otherwise, a busy source would stop all applications
+		return p.waive(ctx)
+	case err != nil:
+		return primaryproxy.Proof{Gone: fleet.Refused(err)}
+	}
+	if !p.compare(StoredIn(p.fleet.Stream.Status()), now) && held && !p.compareLeader(ctx, now) {
+		if p.semiSyncOff(ctx) {
+			return p.waive(ctx)
+		}
+		p.await(now)
+	}
+	if !p.pending.at.After(p.proof.Flow) || time.Since(p.pending.at) > sampleTime {
+		p.pending = now
+	}
+	if !linked {
+		return primaryproxy.Proof{Safe: p.proof.Safe}
+	}
+	return p.proof
+}
+
+// current reports whether the server is still the source in this node's settings.
+func (p *prover) current() bool {
+	address, _ := p.router.unfencedSource() // the node logs the error
+	return address == p.cfg.Address
+}
+
+// waive lets responses pass without a proof. It asks a majority whether the server is still the source,
+// because kingbus itself turns semi-sync off at a replaced one.
+func (p *prover) waive(ctx context.Context) primaryproxy.Proof {
+	ctx, cancel := context.WithTimeout(ctx, leaderTime)
+	defer cancel()
+	now := time.Now()
+	if p.fleet.Stream.CatchUp(ctx) != nil || !p.current() {
+		return primaryproxy.Proof{}
+	}
+	return primaryproxy.Proof{Safe: now, Flow: now}
+}
+
+// compare adds to the proof. It reports whether all responses before the sample may pass.
+func (p *prover) compare(has Stored, now sample) bool {
+	for _, s := range []sample{now, p.pending} {
+		if s.at.After(p.proof.Safe) && has.hasCompleted(s.Commits) {
+			p.proof.Safe = s.at
+		}
+		if s.at.After(p.proof.Flow) && has.hasWritten(s.Commits) {
+			p.proof.Flow = s.at
+		}
+	}
+	return p.proof.Safe.Equal(now.at)
+}
+
+func (p *prover) compareLeader(ctx context.Context, now sample) bool {
+	ctx, cancel := context.WithTimeout(ctx, leaderTime)
+	defer cancel()
+	has, err := p.cfg.Leader(ctx) // an older leader refuses the request
+	return err == nil && p.compare(has, now)
+}
+
+// await waits a moment for this node to get the commits of a sample.
+func (p *prover) await(now sample) {
+	for late := time.After(usableEvery); ; {
+		changed := p.fleet.Stream.Changed()
+		if p.compare(StoredIn(p.fleet.Stream.Status()), now) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-late:
+			return
+		}
+	}
+}
+
+// semiSyncOff reports whether an operator may have turned semi-sync off. With full disks, the leader cannot
+// store that.
+func (p *prover) semiSyncOff(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+	on, err := instance.SemiSyncEnabled(ctx, p.conn)
+	if err != nil {
+		p.Close()
+	}
+	return err == nil && !on
+}
+
+var (
+	errNoSession = errors.New("the source refuses a session")
+	errNotAsked  = errors.New("no response needs a session")
+	errScarce    = fmt.Errorf("max_connections is reached, or max_user_connections is below %d", dialer.Quota)
+)
+
+// sample asks the source for its commits. It logs in only for a held response, or to notice the end of a refusal.
+func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
+	if p.conn.Client != nil {
+		if s, err = p.read(ctx); err == nil {
+			return s, nil
+		}
+		p.Close()
+	}
+	switch {
+	case time.Since(p.refused) < refusedRetry:
+		return s, errNoSession
+	case !held && p.refused.IsZero():
+		return s, errNotAsked
+	}
+	if err = p.login(ctx); err == nil {
+		s, err = p.read(ctx)
+	}
+	if err == nil {
+		p.refused, p.refusal = time.Time{}, ""
+		return s, nil
+	}
+	p.Close()
+	if ctx.Err() != nil || interrupted(err) {
+		return s, err
+	}
+	if p.refused.IsZero() {
+		p.cfg.Log.Warn("cannot check the responses of the source; they pass only while the leader has a link",
+			"error", err, "next_step", "allow the account of the link one more connection from this node")
+	}
+	p.refused, p.refusal = time.Now(), err.Error()
+	return s, errNoSession
+}
+
+// interrupted reports whether an error may come from the network, or from a shutdown.
+func interrupted(err error) bool {
+	const erConnectionKilled = 1927 // MariaDB
+	var network *net.OpError
+	if errors.As(err, &network) {
+		return network.Op != "remote error" // a TLS alert, with which the source refuses this node
+	}
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		wire.IsCode(err, wire.ErServerShutdown, wire.ErQueryInterrupted, erConnectionKilled)
+}
+
+func (p *prover) login(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+	if p.conn, err = p.cfg.Dial(ctx); err == nil && p.conn.Scarce(ctx) {
+		err = errScarce
+	}
+	return errors.Join(err, ctx.Err())
+}
+
+func (p *prover) read(ctx context.Context) (s sample, err error) {
+	ctx, cancel := context.WithTimeout(ctx, sampleTime)
+	defer cancel()
+	s.at = time.Now()
+	s.Commits, err = instance.ReadCommits(ctx, p.conn)
+	return s, errors.Join(err, ctx.Err())
+}
