@@ -63,8 +63,8 @@ func (b *bench) port(ctx context.Context) error {
 			{name: "bare", address: address, pid: bare.Cmd.Process.Pid},
 		}
 		err = b.compareProxies(ctx, all)
-		for run := 0; run < b.cfg.Runs && err == nil; run++ { // last, so that the figures of memory exclude it
-			err = b.connectInTurns(ctx, all[:2])
+		if err == nil { // last, so that the figures of memory exclude it
+			err = b.compareLogins(ctx, all[:2])
 		}
 		return errors.Join(err, stop())
 	})

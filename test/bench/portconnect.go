@@ -12,43 +12,57 @@ import (
 	"kingbus/internal/mysql/wire"
 )
 
-// connectInTurns records the rate of new connections of each proxy, for one run.
-func (b *bench) connectInTurns(ctx context.Context, all []*proxy) error {
-	made, took := make([]int64, len(all)), make([]time.Duration, len(all))
+// compareLogins records the rates of new connections, without and with TLS.
+func (b *bench) compareLogins(ctx context.Context, all []*proxy) error {
+	return alternate(b.cfg.Runs,
+		func() error { return b.connectInTurns(ctx, "new connections", wire.TLSDisabled, all) },
+		func() error { return b.connectInTurns(ctx, "new connections with TLS", wire.TLSRequired, all) })
+}
+
+// connectInTurns records one run of each proxy.
+func (b *bench) connectInTurns(ctx context.Context, load string, mode wire.TLSMode, all []*proxy) error {
+	made, took := make([]float64, len(all)), make([]time.Duration, len(all))
 	var turns []func() error
 	for i, p := range all {
+		cfg := b.writerConfig(p.address)
+		cfg.TLSMode, p.cpu = mode, 0
 		turns = append(turns, func() error {
-			began := time.Now()
-			n, err := b.connectTurn(ctx, p)
-			made[i] += n
-			took[i] += time.Since(began)
+			cpu, err := cpuDuring([]int{p.pid}, func() error {
+				began := time.Now()
+				n, err := p.connectTurn(ctx, cfg)
+				made[i] += float64(n)
+				took[i] += time.Since(began)
+				return err
+			})
+			p.cpu += cpu
 			return err
 		})
 	}
 	if err := alternate(int(b.commitSpan()/turnTime), turns...); err != nil {
-		return err
+		return fmt.Errorf("%s: %w", load, err)
 	}
 	for i, p := range all {
-		b.figures.add("new connections, "+p.name, perSecond, float64(made[i])/took[i].Seconds())
+		b.figures.add(load+", "+p.name, perSecond, made[i]/took[i].Seconds())
+		b.figures.add(load+", CPU, "+p.name, micros, 1000*milliseconds(p.cpu)/made[i])
 	}
 	return nil
 }
 
 // connectTurn lets portClients log in, read one row and disconnect, as PHP does for each request. It returns
 // the number of connections.
-func (b *bench) connectTurn(ctx context.Context, p *proxy) (int64, error) {
+func (p *proxy) connectTurn(ctx context.Context, cfg wire.ClientConfig) (int64, error) {
 	var made atomic.Int64
 	var g errgroup.Group
 	end := time.Now().Add(turnTime)
 	for range portClients {
 		g.Go(func() error {
 			for time.Now().Before(end) {
-				c, err := wire.Dial(ctx, b.writerConfig(p.address))
+				c, err := wire.Dial(ctx, cfg)
 				if err != nil {
 					return fmt.Errorf("connect through %s: %w", p.name, err)
 				}
 				_, err = c.Query(ctx, pointRead)
-				if err := errors.Join(err, c.Close()); err != nil {
+				if err := errors.Join(err, c.Quit()); err != nil {
 					return fmt.Errorf("query through %s: %w", p.name, err)
 				}
 				made.Add(1)
