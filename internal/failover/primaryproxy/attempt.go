@@ -111,9 +111,9 @@ func (a *attempt) end(connected bool) {
 	l.release(a)
 	l.leaving = slices.DeleteFunc(l.leaving, func(other *attempt) bool { return other == a })
 	switch {
-	case a.seen.refusal == wire.ErHostIsBlocked: // the node's own login brings that into the status
+	case wire.IsCode(a.seen.refusal, wire.ErHostIsBlocked): // the node's own login brings that into the status
 		l.errors.interrupted = resetAfterInterrupted
-	case connected && a.seen.refusal == 0:
+	case connected && a.seen.refusal == nil:
 		l.errors.ended++
 		if a.seen.greeted && a.seen.requests == 0 || a.broke {
 			l.interrupted(l.client(a.from))

@@ -2,7 +2,6 @@ package primaryproxy
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"io"
 	"net"
@@ -106,25 +105,17 @@ func (c *connection) become(silent func(old int64) bool) bool {
 	}
 }
 
-// statusOf returns the status flags if a piece is the whole response OK.
+// statusOf returns the status flags if a piece is the whole response OK. Unlike wire.ParseOK, it allocates nothing.
 func statusOf(piece []byte) (status uint16, ok bool) {
-	const sequence = 3
-	if len(piece) < packetHeader+7 || piece[packetHeader] != okPacket || piece[sequence] != 1 ||
-		packetSize(piece) != len(piece)-packetHeader {
+	c := wire.NewCursor(piece)
+	if size, sequence := readHeader(&c); size != c.Len() || sequence != 1 || c.U8() != okPacket {
 		return 0, false
 	}
-	b := piece[packetHeader+1:]
-	for range 2 { // the affected rows and the last insert ID
-		size := 1
-		if b[0] >= 0xfc {
-			size += [...]int{2, 3, 8, 8}[b[0]-0xfc]
-		}
-		if len(b) < size+2 {
-			return 0, false
-		}
-		b = b[size:]
-	}
-	return binary.LittleEndian.Uint16(b), true
+	c.LenEnc() // the affected rows
+	c.LenEnc() // the last insert ID
+	status = c.U16()
+	c.U16() // the warnings
+	return status, c.Err() == nil
 }
 
 // hangUp ends the connection as if its client had closed it. It does not wait.

@@ -67,20 +67,20 @@ var errUnproven = errors.New("the response may confirm a commit that kingbus lac
 
 // Gate decides when the responses of one source pass. It is safe for concurrent use.
 type Gate struct {
-	log   *slog.Logger
-	wake  chan struct{}
-	ended <-chan struct{}
-	stop  context.CancelFunc
-	began time.Time
-	proof atomic.Pointer[Proof]
-	used  atomic.Bool // a response has arrived since the last proof
-	lanes atomic.Int64
+	log    *slog.Logger
+	wake   chan struct{}
+	ended  <-chan struct{}
+	stop   context.CancelFunc
+	began  time.Time
+	proof  atomic.Pointer[Proof]
+	used   atomic.Bool // a response has arrived since the last proof
+	lanes  atomic.Int64
+	warned atomic.Int64 // see firstInMinute
 	// counts may be replaced before the first Lane.
 	counts *counts
 
-	mu     sync.Mutex
-	held   map[chan error]time.Time // the arrival of each held response
-	warned time.Time
+	mu   sync.Mutex
+	held map[chan error]time.Time // the arrival of each held response
 }
 
 // NewGate returns a Gate, and the function that works for it until Close.
@@ -189,8 +189,7 @@ func (g *Gate) hold(arrived time.Time) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.held, result)
-	if time.Since(g.warned) >= time.Minute {
-		g.warned = time.Now()
+	if firstInMinute(&g.warned) {
 		g.log.Warn("closing connections of applications: the source may have confirmed commits that kingbus lacks",
 			"next_step", "`kingbus status` says why kingbus does not receive the binlog")
 	}

@@ -40,7 +40,8 @@ const (
 	timedOut = 15 * time.Second
 )
 
-// frames splits one direction of a connection into MySQL packets, or into TLS records.
+// frames splits one direction of a connection into MySQL packets, or into TLS records. Unlike wire.Conn, it
+// keeps no payload, and never waits for the rest of one.
 type frames struct {
 	tls  bool
 	head [packetHeader + 2]byte // the first bytes of the present frame
@@ -59,9 +60,10 @@ func (s *frames) next(b []byte) (rest []byte, f frame, complete bool) {
 	if s.have < len(s.head) {
 		copy(s.head[s.have:], b)
 	}
-	header := packetHeader
-	f = frame{kind: s.head[packetHeader], size: packetSize(s.head[:])}
-	f.withTLS = f.size >= 2 && uint32(binary.LittleEndian.Uint16(s.head[packetHeader:]))&wire.ClientSSL != 0
+	c := wire.NewCursor(s.head[:])
+	size, _ := readHeader(&c)
+	header, first := packetHeader, c.U16()
+	f = frame{kind: byte(first), size: size, withTLS: size >= 2 && uint32(first)&wire.ClientSSL != 0}
 	if s.tls {
 		header, f = recordHeader, frame{kind: s.head[0], size: int(binary.BigEndian.Uint16(s.head[3:]))}
 	}
@@ -74,7 +76,8 @@ func (s *frames) next(b []byte) (rest []byte, f frame, complete bool) {
 	return b[lacks:], f, true
 }
 
-func packetSize(header []byte) int { return int(header[0]) | int(header[1])<<8 | int(header[2])<<16 }
+// readHeader reads the header of a packet.
+func readHeader(c *wire.Cursor) (size int, sequence byte) { return int(c.U24()), c.U8() }
 
 // handshake follows a login from the outside. It does no I/O, and reads no clock.
 type handshake struct {
@@ -82,10 +85,10 @@ type handshake struct {
 	overhead       int // of a TLS record; 0 without TLS
 
 	greeted  bool
-	refusal  uint16 // the error that the source has sent instead of a greeting
-	accepted bool   // the source has sent OK. With TLS, that is never known
-	likely   bool   // with TLS, it looks as if the source has sent OK
-	requests int    // the client's messages, from its login on
+	refusal  error // the error that the source has sent instead of a greeting
+	accepted bool  // the source has sent OK. With TLS, that is never known
+	likely   bool  // with TLS, it looks as if the source has sent OK
+	requests int   // the client's messages, from its login on
 	replies  int
 	asked    bool      // the source waits for the client
 	heard    time.Time // when the source last sent something
@@ -120,7 +123,7 @@ func (h *handshake) fromServer(b []byte, now time.Time) {
 	h.replies++
 	h.heard = now
 	if !h.greeted && h.server.have == 0 && len(b) >= packetHeader+3 && b[packetHeader] == errorPacket {
-		h.refusal = binary.LittleEndian.Uint16(b[packetHeader+1:])
+		h.refusal = wire.ParseError(b[packetHeader:])
 	}
 	for len(b) > 0 && !h.accepted {
 		h.server.tls = h.greeted && h.client.tls

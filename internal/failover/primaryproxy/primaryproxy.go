@@ -143,7 +143,7 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 	var all sync.WaitGroup
 	defer all.Wait()
 	places := make(chan struct{}, maxConnections)
-	var warned time.Time
+	var warned atomic.Int64
 	for {
 		c, err := l.AcceptTCP()
 		switch {
@@ -174,8 +174,7 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 			})
 		default:
 			f.refuse(c, TooManyConnections)
-			if time.Since(warned) >= time.Minute {
-				warned = time.Now()
+			if firstInMinute(&warned) {
 				f.log.Warn("too many connections of applications; closing new ones", "limit", maxConnections,
 					"next_step", "spread the connections over the nodes, or make the pools smaller")
 			}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -65,7 +66,8 @@ func (e *errorCount) due(now time.Time, needed bool) bool {
 
 // runResets logs in to the source whenever that is due.
 func (l *logins) runResets(ctx context.Context) {
-	var warned, crowded time.Time
+	var warned atomic.Int64
+	var crowded time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -93,8 +95,7 @@ func (l *logins) runResets(ctx context.Context) {
 		if failure != "" {
 			l.log.Debug("cannot log in to the source for the port; retrying", "error", err)
 			notify.Pause(ctx, resetPause)
-		} else if refused && time.Since(warned) >= time.Minute {
-			warned = time.Now()
+		} else if refused && firstInMinute(&warned) {
 			l.warnOfRefusal(err)
 		}
 		l.mu.Lock()
