@@ -273,7 +273,7 @@ var statementSettings = []string{
 	"sql_select_limit", "max_execution_time", "max_statement_time", "group_concat_max_len", "cte_max_recursion_depth",
 	"div_precision_increment", "default_week_format", "lc_time_names", "block_encryption_mode", "old_mode",
 	"local_infile", "log_bin_trust_function_creators", "wait_timeout", "require_secure_transport", "mandatory_roles",
-	"activate_all_roles_on_login",
+	"activate_all_roles_on_login", "init_connect",
 }
 
 func otherSettings(c *Case) (all Findings) {

@@ -139,3 +139,21 @@ func TestMariaRole(t *testing.T) {
 		t.Errorf("got %s", found)
 	}
 }
+
+// TestAuditedReaders: a login audit concerns the accounts for reads and backups, although the link is exempt.
+func TestAuditedReaders(t *testing.T) {
+	for _, c := range []struct{ statement, reads, exists, want string }{
+		{"CALL", "reads", backupUser, "login of reads and kingbus_backup."},
+		{"CALL", "", backupUser, "login of kingbus_backup."},
+		{"CALL", "reads", "shop", "login of reads."},
+		{"CALL", "", "shop", ""},
+		{"SET", "reads", backupUser, ""},
+	} {
+		s := newSite(false)
+		s.Own, s.it.Users = []string{"link", c.reads}, []instancetest.User{{Name: c.exists, Host: "%"}}
+		s.it.Set("init_connect=" + c.statement)
+		if got := s.judge(t).Line(); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}

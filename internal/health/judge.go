@@ -35,7 +35,8 @@ type Case struct {
 	Pinned bool
 	// Nodes are the addresses of the nodes. They are needed only for a server with ProxyNetworks.
 	Nodes []NodeAddress
-	// Own are the users with which kingbus logs in, if they differ from that of the state.
+	// Own are the users with which kingbus logs in, if they differ from that of the state. The first is that of the
+	// link. The others are for reads and backups, and may be "".
 	Own      []string
 	Accepted Accepted
 	Standing

@@ -2,7 +2,11 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
+
+	"kingbus/internal/mysql/instance"
 )
 
 // This file has the tests of what can stop a login of kingbus that has the right password.
@@ -19,6 +23,8 @@ const ManyConnectErrors = 1_000_000
 // defaultConnectErrors is the lowest max_connect_errors below which primary-listen keeps the count of a node.
 const defaultConnectErrors = 100
 
+const spareOwnAccounts = "let init_connect call a procedure that writes nothing for the accounts of kingbus"
+
 func initConnect(c *Case) Findings {
 	own, exempting := c.Managing || c.Following, c.ExemptingGrant()
 	if !c.WritesAtLogin() || own && c.Exempts(c.Grants) {
@@ -32,11 +38,41 @@ func initConnect(c *Case) Findings {
 		f.Next = "or run `kingbus server prepare`, which moves the link to an exempt account"
 	}
 	if c.Service() != "" {
-		f.SQL, f.Next = nil, "let init_connect call a procedure that writes nothing for the accounts of kingbus"
+		f.SQL, f.Next = nil, spareOwnAccounts
 	}
 	f.Text = "init_connect may write at each login of " + who + ". Such a login fails at a read-only server, and " +
 		"waits for kingbus with semi-sync. So a restart of the source or of the nodes can stop all commits"
 	return Findings{f}
+}
+
+// backupUser is the default user for backups. The nodes do not know of another one.
+const backupUser = "kingbus_backup"
+
+// readers returns the users for reads and backups, other than the user that has read the state.
+func (c *Case) readers() (users []string) {
+	if len(c.Own) > 0 {
+		users = slices.Clone(c.Own[1:])
+	}
+	if len(c.Users.Named(backupUser)) > 0 {
+		users = append(users, backupUser)
+	}
+	return slices.DeleteFunc(users, func(user string) bool {
+		return user == "" || strings.HasPrefix(c.Account, instance.Literal(user)+"@")
+	})
+}
+
+// auditedReaders does not advise the exempting privilege, which also lets an account end the sessions of others.
+func auditedReaders(c *Case) Findings {
+	if !c.Managing || !c.WritesAtLogin() {
+		return nil
+	}
+	users := c.readers()
+	return when(len(users) > 0, Finding{
+		Goals: []Goal{Recovery, CDC}, Detail: c.Variables["init_connect"],
+		Text: "init_connect may write at each login of " + strings.Join(users, " and ") + ". Such a login fails " +
+			"without the privileges for that, and while the server is a replica",
+		Next: spareOwnAccounts,
+	})
 }
 
 func fewConnectErrors(c *Case) Findings {
