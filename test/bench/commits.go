@@ -104,7 +104,7 @@ func (t *trio) roles() (map[string][]int, error) {
 		roles["nodes"] = t.nodes.pids()
 	}
 	if t.proxy != nil {
-		roles["proxy"] = []int{t.proxy.pid()}
+		roles["proxy"] = []int{t.proxy.PID()}
 	}
 	return roles, nil
 }

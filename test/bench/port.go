@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/child"
+	"kingbus/test/kit/haproxy"
 )
 
 const (
@@ -42,11 +44,11 @@ func (b *bench) port(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		h, err := b.startHAProxy(ctx, t.servers[0].Addr())
+		h, reference, err := b.startHAProxy(ctx, t.servers[0].Addr())
 		if err != nil {
 			return err
 		}
-		defer h.close()
+		defer h.Kill()
 		bare, address, err := startBareProxy(t.servers[0].Addr())
 		if err != nil {
 			return err
@@ -59,15 +61,39 @@ func (b *bench) port(ctx context.Context) error {
 		}
 		all := []*proxy{
 			{name: "kingbus", address: follower.primary, pid: follower.pid()},
-			{name: "HAProxy", address: h.addr, pid: h.pid()},
+			{name: "HAProxy", address: reference, pid: h.PID()},
 			{name: "bare", address: address, pid: bare.Cmd.Process.Pid},
 		}
 		err = b.compareProxies(ctx, all)
 		if err == nil { // last, so that the figures of memory exclude it
-			err = b.compareLogins(ctx, all[:2])
+			err = b.compareLogins(ctx, t.servers[0], all[:2])
 		}
 		return errors.Join(err, stop())
 	})
+}
+
+// startHAProxy returns once HAProxy accepts connections for a server. The caller must kill the process.
+func (b *bench) startHAProxy(ctx context.Context, server string) (h *haproxy.Proxy, address string, err error) {
+	binary, err := haproxy.Find(ctx, func(m string) { b.say("  %s", m) })
+	if err != nil {
+		return nil, "", err
+	}
+	if address, err = child.FreeAddress(); err != nil {
+		return nil, "", err
+	}
+	h, err = binary.Start(haproxy.Options{
+		Dir: b.folder.File(""), Config: haproxy.Forward(address, server), Connections: openConnections + 1000,
+	})
+	if err != nil {
+		return nil, "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	if err := h.Await(ctx, address); err != nil {
+		h.Kill()
+		return nil, "", err
+	}
+	return h, address, nil
 }
 
 // startForPort starts the production set-up with two servers, and creates the table for pointRead.

@@ -10,10 +10,23 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
-// compareLogins records the rates of new connections, without and with TLS.
-func (b *bench) compareLogins(ctx context.Context, all []*proxy) error {
+// compareLogins records the rates of new connections, without and with TLS. It first waits for the end of the
+// earlier sessions, which would slow down the first turns.
+func (b *bench) compareLogins(ctx context.Context, source *mysqltest.Instance, all []*proxy) error {
+	limited, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	err := wait.Until(limited, func() error {
+		n, err := source.QueryValue(limited,
+			"SELECT COUNT(*) FROM information_schema.processlist WHERE user = '"+writerAccount+"'")
+		return errors.Join(err, wait.That(n == "0", "%s sessions have not ended", n))
+	})
+	if err != nil {
+		return err
+	}
 	return alternate(b.cfg.Runs,
 		func() error { return b.connectInTurns(ctx, "new connections", wire.TLSDisabled, all) },
 		func() error { return b.connectInTurns(ctx, "new connections with TLS", wire.TLSRequired, all) })

@@ -49,12 +49,12 @@ func (b *bench) oltp(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		proxy, err := b.startHAProxy(ctx, r.group.servers[0].Addr())
+		proxy, address, err := b.startHAProxy(ctx, r.group.servers[0].Addr())
 		if err != nil {
 			return err
 		}
-		defer proxy.close()
-		r.group.proxy = proxy
+		defer proxy.Kill()
+		r.group.proxy, r.group.proxyAt = proxy, address
 		for _, l := range []sysbench.Load{
 			{Workload: sysbench.ReadWrite, Threads: 1},
 			{Workload: sysbench.ReadWrite, Threads: 16},
@@ -77,7 +77,7 @@ func (b *bench) compareOLTP(ctx context.Context, r rivals, l sysbench.Load) erro
 		return func() error { return t.runOLTP(ctx, name, address, l) }
 	}
 	sides := []func() error{
-		side("group, proxy", r.group, r.group.proxy.addr),
+		side("group, proxy", r.group, r.group.proxyAt),
 		side("kingbus, proxy", r.ours, r.ours.nodes[0].primary), // the first node in an application's list
 		side("kingbus", r.ours, r.ours.servers[0].Addr()),
 		side("group", r.group, r.group.servers[0].Addr()),

@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/health/verdict"
 	"kingbus/test/kit/child"
+	"kingbus/test/kit/haproxy"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
 )
@@ -24,7 +25,8 @@ type trio struct {
 	servers []*mysqltest.Instance // the source first
 	nodes   cluster               // nil without kingbus
 	bare    []*child.Process      // nil without the bare processes
-	proxy   *haproxy              // in front of the source, or nil; close does not end it
+	proxy   *haproxy.Proxy        // in front of the source, or nil; close does not end it
+	proxyAt string                // its address
 }
 
 // launch starts the servers at the same time. The caller must close the trio, even after an error.

@@ -28,6 +28,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/cdctest"
 	"kingbus/test/kit/child"
+	"kingbus/test/kit/haproxy"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/product"
@@ -102,20 +103,21 @@ func awaitCheck(t *testing.T, n *rig.Node, want string) {
 type pools struct {
 	t       *testing.T
 	dir     string
-	haproxy []string // its command
-	current *child.Process
+	haproxy haproxy.Binary
+	config  string
+	current *haproxy.Proxy
 }
 
 var poolNames = []string{"java", "go"}
 
 func startPools(t *testing.T, c *rig.Cluster) *pools {
 	t.Helper()
-	haproxy, err := mysqltest.FindHAProxy(t.Context(), nil)
+	binary, err := haproxy.Find(t.Context(), nil)
 	if err != nil {
 		need.Lacks(t, err)
 	}
-	p := &pools{t: t, dir: c.Dir}
-	config, ca := p.create("haproxy.cfg"), p.create("ca.pem")
+	p := &pools{t: t, dir: c.Dir, haproxy: binary}
+	ca := p.create("ca.pem")
 	pairs := []string{
 		"127.0.0.1:3306", fmt.Sprint("127.0.0.1:", rig.FreePort(t)), "/etc/haproxy/kingbus-ca.pem", ca.Name(),
 	}
@@ -139,9 +141,8 @@ func startPools(t *testing.T, c *rig.Cluster) *pools {
 		}
 		return strings.NewReplacer(pairs...).Replace(string(found))
 	}
-	fmt.Fprint(config, setting("docs/find-source.md", "listen source\n[^`]+"), "  log stdout format raw daemon\n",
-		"  option log-health-checks\n")
-	p.haproxy = slices.Concat(haproxy, []string{"-db", "-n", "100", "-f", config.Name()})
+	p.config = setting("docs/find-source.md", "listen source\n[^`]+") +
+		"  log stdout format raw daemon\n  option log-health-checks\n"
 	p.reload()
 
 	cmd := cdctest.Java("connectorj", strings.Replace(setting("docs/production.md", `jdbc:mysql:\S+`),
@@ -210,7 +211,7 @@ func (p *pools) drain(n *rig.Node, source *mysqltest.Instance) {
 	n.ExpectEnd()
 	n.Proc.Signal(syscall.SIGTERM)
 	wait.For(t, "HAProxy to avoid the node", func() error {
-		out := strings.Join(p.lines("haproxy", ""), "\n")
+		out := p.current.Log()
 		return wait.That(strings.Contains(out, "source/k2 is stopping"), "it has printed:\n%s", out)
 	})
 	if s, err := n.Status(); err != nil || s.Ready {
@@ -252,7 +253,7 @@ func (p *pools) create(name string) *os.File {
 	return f
 }
 
-func (p *pools) start(name string, cmd *exec.Cmd) *child.Process {
+func (p *pools) start(name string, cmd *exec.Cmd) {
 	p.t.Helper()
 	out := p.create(name + ".log")
 	cmd.Stdout, cmd.Stderr = out, out
@@ -261,7 +262,6 @@ func (p *pools) start(name string, cmd *exec.Cmd) *child.Process {
 		p.t.Fatal(err)
 	}
 	p.t.Cleanup(process.Kill)
-	return process
 }
 
 // lines returns the rest of each complete line of a log that begins with a prefix.
@@ -282,14 +282,14 @@ func (p *pools) lines(name, prefix string) (found []string) {
 // reload starts a new HAProxy, and waits for a successful check. The old one keeps its connections.
 func (p *pools) reload() {
 	p.t.Helper()
-	cmd, name := exec.Command(p.haproxy[0], p.haproxy[1:]...), "haproxy"
-	if p.current != nil {
-		pid := fmt.Sprint(p.current.Cmd.Process.Pid)
-		cmd.Args, name = append(cmd.Args, "-sf", pid), name+"-after-"+pid
+	next, err := p.haproxy.Start(haproxy.Options{Dir: p.dir, Config: p.config, Connections: 100, Replaces: p.current})
+	if err != nil {
+		p.t.Fatal(err)
 	}
-	p.current = p.start(name, cmd)
+	p.t.Cleanup(next.Kill)
+	p.current = next
 	wait.For(p.t, "a check of HAProxy", func() error {
-		out := strings.Join(p.lines(name, ""), "\n")
+		out := p.current.Log()
 		return wait.That(strings.Contains(out, "Layer7 check passed"), "it has printed:\n%s", out)
 	})
 }

@@ -3,21 +3,17 @@ package operations
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/wire"
+	"kingbus/test/kit/badclient"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -30,89 +26,26 @@ import (
 // password.
 var job = mysqltest.User{Name: "job", Password: rig.Password, Grants: "SELECT"}
 
-// badClient is a client with one fault. After the greeting, it does what such a driver does before it gives up.
-type badClient struct {
-	fault string
-	act   func(net.Conn, *wire.Conn)
+var badClients = []badclient.Fault{
+	badclient.NoPublicKey, badclient.UnknownPlugin, badclient.FailedTLS, badclient.Silent, badclient.Garbage,
+	badclient.WrongPassword,
 }
 
-var badClients = []badClient{
-	{"no TLS and no public key", func(_ net.Conn, c *wire.Conn) { exchange(c, response("caching_sha2_password")) }},
-	{"unknown plugin", func(_ net.Conn, c *wire.Conn) { exchange(c, response("mysql_old_password")) }},
-	{"failed TLS handshake", func(socket net.Conn, c *wire.Conn) {
-		send(c, head(wire.ClientSSL))
-		_ = tls.Client(socket, &tls.Config{ServerName: "elsewhere", RootCAs: x509.NewCertPool()}).Handshake()
-	}},
-	{"says nothing", func(net.Conn, *wire.Conn) { time.Sleep(fastPace) }},
-	{"garbage", func(socket net.Conn, _ *wire.Conn) { _, _ = socket.Write([]byte("GET / HTTP/1.1\r\n\r\n")) }},
-	{fault: "wrong password"},
-}
-
-// head returns the beginning of a login, which alone asks for TLS.
-func head(more uint32) []byte {
-	const usual = wire.ClientLongPassword | wire.ClientProtocol41 | wire.ClientSecureConnection | wire.ClientPluginAuth
-	b := binary.LittleEndian.AppendUint32(nil, usual|more)
-	b = append(binary.LittleEndian.AppendUint32(b, 1<<24), 45) // the largest packet, and the collation
-	return append(b, make([]byte, 23)...)
-}
-
-// response returns a login without TLS, after which the server asks for more.
-func response(plugin string) []byte {
-	return append(head(0), job.Name+"\x00\x20"+strings.Repeat("x", 32)+plugin+"\x00"...)
-}
-
-// send ignores errors, because a bad client fails anyway.
-func send(c *wire.Conn, payload []byte) {
-	if c.WritePacket(payload) == nil {
-		_ = c.Flush()
-	}
-}
-
-func exchange(c *wire.Conn, payload []byte) {
-	send(c, payload)
-	_, _ = c.ReadPacket(maxPacket)
-}
-
-const maxPacket = 1 << 16
-
-// try connects once. It returns nil if it has got a greeting, and has then failed in its own way.
-func (b badClient) try(ctx context.Context, from *rig.Host, address string) error {
+// failLogin connects once from a host: see badclient.Client.Try.
+func failLogin(ctx context.Context, fault badclient.Fault, from *rig.Host, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, wait.Limit())
 	defer cancel()
-	if b.act == nil {
-		_, err := wire.Dial(ctx, wire.ClientConfig{
-			Address: address, Dial: from.Dial, User: job.Name, Password: []byte("wrong"), TLSMode: wire.TLSPreferred,
-		})
-		if wire.IsCode(err, wire.ErAccessDenied) {
-			return nil
-		}
-		return err
-	}
-	socket, err := from.Dial(ctx, "tcp", address)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = socket.Close() }()
-	c := wire.NewConn(socket, 0, 0)
-	defer c.CloseOn(ctx)()
-	greeting, err := c.ReadPacket(maxPacket)
-	if err == nil {
-		_, err = wire.ParseGreeting(greeting)
-	}
-	if err == nil {
-		b.act(socket, c)
-	}
-	return err
+	return badclient.Client{Fault: fault, User: job.Name, Dial: from.Dial}.Try(ctx, address)
 }
 
 // annoy sends a bad client to the port of a node.
-func (r *round) annoy(ctx context.Context, n *rig.Node, b badClient) {
-	err := b.try(ctx, r.hosts.All[badHost], n.PrimaryListen)
+func (r *round) annoy(ctx context.Context, n *rig.Node, b badclient.Fault) {
+	err := failLogin(ctx, b, r.hosts.All[badHost], n.PrimaryListen)
 	if wire.IsCode(err, wire.ErHostIsBlocked) {
 		r.blocked.Do(func() { r.t.Errorf("a server has blocked %s: %v", n.Name, err) })
 	}
 	if err == nil {
-		r.done.add("bad clients, " + b.fault)
+		r.done.add("bad clients, " + string(b))
 	}
 }
 
@@ -151,7 +84,7 @@ func (r *round) storm() {
 	var ports sync.WaitGroup
 	for i, name := range nodeNames {
 		n, b := r.cluster.Nodes[name], badClients[((r.plan.number-1)*len(nodeNames)+i)%len(badClients)]
-		r.note("%d clients at %s: %s", stormSize, name, b.fault)
+		r.note("%d clients at %s: %s", stormSize, name, b)
 		ports.Go(func() { r.stormPort(n, b, r.plan.number%len(badClients) >= len(badClients)/2) })
 	}
 	ports.Wait()
@@ -171,7 +104,7 @@ func (r *round) storm() {
 
 // stormPort ends with a login of an application. With busy, applications also log in meanwhile. That resets the
 // server's count, so some rounds are without it.
-func (r *round) stormPort(n *rig.Node, b badClient, busy bool) {
+func (r *round) stormPort(n *rig.Node, b badclient.Fault, busy bool) {
 	ctx := r.t.Context()
 	login := func() {
 		c, err := writer{applications: r.ledger, address: n.PrimaryListen}.connect(ctx)
@@ -180,7 +113,7 @@ func (r *round) stormPort(n *rig.Node, b badClient, busy bool) {
 			_ = c.Close() // never fails
 		}
 	}
-	earlier := r.done.of("bad clients, " + b.fault)
+	earlier := r.done.of("bad clients, " + string(b))
 	var clients sync.WaitGroup
 	for range stormAtOnce {
 		clients.Go(func() {
@@ -194,8 +127,8 @@ func (r *round) stormPort(n *rig.Node, b badClient, busy bool) {
 	}
 	clients.Wait()
 	login()
-	if r.done.of("bad clients, "+b.fault) == earlier {
-		r.ledger.failed(n, fmt.Errorf("no client with the fault %q has reached the source", b.fault))
+	if r.done.of("bad clients, "+string(b)) == earlier {
+		r.ledger.failed(n, fmt.Errorf("no client with the fault %q has reached the source", b))
 	}
 }
 
@@ -211,7 +144,7 @@ func (r *round) blockNode() {
 	}
 	wait.For(r.t, db.Name+" blocks "+n.Name, func() (err error) {
 		for i := 0; i < stormSize && err == nil; i++ {
-			err = badClients[0].try(r.t.Context(), n.Host, db.Addr())
+			err = failLogin(r.t.Context(), badclient.NoPublicKey, n.Host, db.Addr())
 		}
 		return wait.That(wire.IsCode(err, wire.ErHostIsBlocked), "the last login has ended with %v", err)
 	})

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,13 +14,17 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/child"
+	"kingbus/test/kit/haproxy"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
 
-var connectFor = flag.Duration("connect-for", 0, "run TestLocalPorts at least this long")
+var (
+	connectFor = flag.Duration("connect-for", 0, "run TestLocalPorts at least this long")
+	connectTLS = flag.Bool("connect-tls", false, "let the clients of TestLocalPorts use TLS")
+)
 
 // localPorts is the number of local ports of the node. Linux's default is 28,232.
 const localPorts = 500
@@ -92,9 +94,13 @@ func (r *requests) turn(t *testing.T) {
 
 // request logs in, checks one response, and disconnects.
 func (r *requests) request(t *testing.T, size int) error {
+	mode := wire.TLSDisabled
+	if *connectTLS {
+		mode = wire.TLSRequired
+	}
 	c, err := wire.Dial(t.Context(), wire.ClientConfig{
 		Address: r.address, Dial: r.from.Dial, User: "repl", Password: []byte(rig.Password),
-		TLSMode: wire.TLSDisabled, GetServerPublicKey: true, ConnectTimeout: wait.Limit(), ReadTimeout: wait.Limit(),
+		TLSMode: mode, GetServerPublicKey: true, ConnectTimeout: wait.Limit(), ReadTimeout: wait.Limit(),
 	})
 	if err != nil {
 		return err
@@ -118,18 +124,14 @@ func setKernel(t *testing.T, h *rig.Host, name, value string) {
 // startHAProxy starts HAProxy in TCP mode on a host, and returns its address.
 func startHAProxy(t *testing.T, dir string, h *rig.Host, server string) string {
 	t.Helper()
-	program, err := mysqltest.FindHAProxy(t.Context(), nil)
+	binary, err := haproxy.Find(t.Context(), nil)
 	if err != nil {
 		need.Lacks(t, err)
 	}
-	address, file := h.Address+":3306", filepath.Join(dir, "haproxy.cfg")
-	const config = "listen source\n mode tcp\n bind %s\n timeout connect 10s\n timeout client 8h\n" +
-		" timeout server 8h\n server source %s\n"
-	if err := os.WriteFile(file, fmt.Appendf(nil, config, address, server), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command(program[0], append(program[1:], "-db", "-n", "100", "-f", file)...)
-	p, err := child.Start(child.Through(h.Through(), cmd))
+	address := h.Address + ":3306"
+	p, err := binary.Start(haproxy.Options{
+		Dir: dir, Config: haproxy.Forward(address, server), Connections: 100, Through: h.Through(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
