@@ -26,14 +26,10 @@ func TestMariaTraits(t *testing.T) {
 	t.Parallel()
 	const password = "the-password-of-the-keys"
 	keys := filepath.Join(mysqltest.OpenDir(t), "keys")
-	// mariadb-backup loads the plugin from the server's directory, which the scratch user must be able to read.
-	installed := filepath.Dir(mysqltest.Installed(t, mysqltest.MariaDB118))
-	plugins, _ := filepath.Glob(installed + "/*/root/usr/lib/mysql/plugin")
+	through := mysqltest.OpenPlugins(mysqltest.Installed(t, mysqltest.MariaDB118))
 	writeKeyFile(t, keys, password)
 	s := newSite(t, mysqltest.MariaDB118, "file://"+t.TempDir(), func(o *mysqltest.Options) {
-		for _, dir := range plugins { // none for a server of the system
-			o.Through = []string{"/bin/sh", "-c", `exec "$@" --plugin-dir="$0"`, dir}
-		}
+		o.Through = through
 		o.Args = append(o.Args, "--plugin-load-add=auth_ed25519;ha_archive;ha_federatedx;file_key_management",
 			"--file-key-management-filename="+keys, "--file-key-management-filekey="+password,
 			"--innodb-encrypt-tables=ON", "--innodb-encrypt-log", "--default-time-zone=+08:00")

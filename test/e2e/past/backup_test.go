@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -51,31 +50,18 @@ func runBackups(t *testing.T, flavour mysqltest.Flavour, fixed string) {
 		tr.on = both
 		all, since[tr.name] = append(all, tr.trait), tr.since
 	}
-	var mu sync.Mutex
-	outcomes := map[string][]string{}
-	t.Cleanup(func() { t.Logf("%s: %s", flavour, summary(outcomes)) })
-	for _, p := range choose(t, all, fixed) {
-		t.Run(p.String(), func(t *testing.T) {
-			t.Parallel()
-			x := &site{t: t, past: p, dialect: d, exempt: map[string]bool{}}
-			t.Cleanup(func() {
-				outcome := strings.Join(x.outcome, ", ")
-				if t.Failed() {
-					outcome = "FAILED after [" + outcome + "]"
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				outcomes[outcome] = append(outcomes[outcome], p.String())
-			})
-			v := &vault{site: x, flavour: flavour, mysqld: mysqld, work: mysqltest.OpenDir(t)}
-			x.setUp(flavour)
-			v.addArchive()
-			if x.prepare() {
-				x.apply(func(tr trait) func(*server) { return tr.later })
-				v.run(since)
-			}
-		})
-	}
+	eachCase(t, flavour, all, fixed, func(x *site) {
+		v := &vault{site: x, flavour: flavour, mysqld: mysqld, work: mysqltest.OpenDir(x.t)}
+		if x.maria {
+			x.through = mysqltest.OpenPlugins(mysqld)
+		}
+		x.setUp(flavour)
+		v.addArchive()
+		if x.prepare() {
+			x.apply(func(tr trait) func(*server) { return tr.later })
+			v.run(since)
+		}
+	})
 }
 
 func (v *vault) addArchive() {
@@ -109,20 +95,28 @@ func (v *vault) run(since map[string]func(*server)) {
 	if !v.failed("restore", claim, v.restore()) {
 		v.note("exact")
 	}
-	ended := slices.ContainsFunc(claim.Obstacles, func(f health.Finding) bool { return f.ID == "backup_unusable" })
+	rest := claim // an ended range asks for a backup, so it does not excuse its failure
+	rest.Obstacles = slices.DeleteFunc(slices.Clone(claim.Obstacles), func(f health.Finding) bool {
+		return f.ID == "backup_unusable"
+	})
+	ended := len(rest.Obstacles) < len(claim.Obstacles)
 	if ended {
 		v.note("range ended")
 		v.restoreEnd()
 	}
-	if v.failed("second backup", claim, v.create()) {
+	if now := v.source().Server.Flavour; now != v.flavour {
+		must(v.t, wait.That(ended, "the range includes the upgrade"))
+		v.mysqld = mysqltest.Installed(v.t, now)
+	}
+	if v.failed("second backup", rest, v.create()) {
 		return
 	}
 	if !v.failed("test", claim, v.machine("backup", "test", "--work-dir", v.work)) {
 		v.note("tested")
-		if ended {
-			v.awaitBackups(2)
-			v.node.Await("the range", func(s api.Status) bool { return s.Archive.Backups.Last().Present() })
-		}
+	}
+	if ended && !v.standby().stalled { // the backup of a stopped replica is from before the change
+		v.awaitBackups(2)
+		v.node.Await("the range", func(s api.Status) bool { return s.Archive.Backups.Last().Present() })
 	}
 }
 
@@ -222,8 +216,10 @@ func (v *vault) restore() error {
 	}
 	from := v.source()
 	restored := &server{dialect: v.dialect, t: v.t, site: v.site, past: from.past}
+	args := append(restored.options(""), "--event-scheduler=OFF",
+		"--loose-innodb-directories=") // those have the files of the source
 	restored.Instance = mysqltest.Start(v.t, mysqltest.Options{
-		Name: "restored", Flavour: v.flavour, Args: append(restored.options(""), "--event-scheduler=OFF"), Own: true,
+		Name: "restored", Flavour: v.flavour, Args: args, Own: true,
 		Copy: &mysqltest.Instance{DataDir: dir, ServerID: 1 << 30},
 	})
 	defer func() { must(v.t, errors.Join(restored.Close(), os.RemoveAll(dir))) }()

@@ -3,13 +3,15 @@ package past
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
 )
 
-// This file has the traits that only backups notice: zones, plugins, engines and tablespaces.
+// This file has the traits that only backups notice: zones, plugins, engines, tablespaces and upgrades.
 
 // backupTrait is a trait of all servers. since runs at the source after the first backup.
 type backupTrait struct {
@@ -52,6 +54,21 @@ func fillOutside(dir string) func(*server) {
 	}
 }
 
+// upgrade starts the next release series on the data of each server, and last on those of the source.
+func upgrade(source *server) {
+	source.site.book.Stop()
+	for _, s := range slices.Backward(source.site.servers) {
+		must(s.t, s.Stop())
+		removed := []string{"--mysql-native-password=ON", "--replica-parallel-workers=0"}
+		s.Instance = mysqltest.Start(s.t, mysqltest.Options{
+			Name: s.Name, Flavour: mysqltest.MySQL97, Port: s.Port, Copy: s.Instance, Persist: true, Own: true,
+			Args: slices.DeleteFunc(s.options(""), func(o string) bool { return slices.Contains(removed, o) }),
+		})
+	}
+	rig.AwaitValue(source.t, source.Instance, "SELECT @@read_only", "0")
+	source.query(writeNote)
+}
+
 func (d dialect) backupTraits(t *testing.T) []backupTrait {
 	dir := mysqltest.OpenDir(t)
 	login, loginLibrary := d.pick("mysql_no_login", "ed25519"), d.pick("mysql_no_login.so", "auth_ed25519.so")
@@ -87,7 +104,9 @@ func (d dialect) backupTraits(t *testing.T) []backupTrait {
 		},
 	}
 	if !d.maria {
-		return all
+		return append(all, backupTrait{
+			trait{name: "late-upgrade", uses: "applier lock login rare semi-sync", named: `upgrade|9\.7`}, upgrade,
+		})
 	}
 	keys := filepath.Join(mysqltest.OpenDir(t), "keys")
 	must(t, os.WriteFile(keys, []byte("1;"+strings.Repeat("5a", 32)+"\n"), 0o644))

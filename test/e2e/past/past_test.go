@@ -33,14 +33,21 @@ func TestMariaDB(t *testing.T) {
 	runCases(t, mysqltest.MariaDB118, "binlog-ignore-db@both+no-autocommit@both+role@source")
 }
 
-// runCases runs the cases that the flags select, or else the fixed ones.
 func runCases(t *testing.T, flavour mysqltest.Flavour, fixed string) {
 	rig.Declare(t)
 	t.Parallel()
+	eachCase(t, flavour, dialect{flavour.MariaDB()}.traits(), fixed, func(x *site) {
+		x.setUp(flavour)
+		x.run()
+	})
+}
+
+// eachCase runs the cases that the flags select, or else the fixed ones.
+func eachCase(t *testing.T, flavour mysqltest.Flavour, all []trait, fixed string, test func(*site)) {
 	var mu sync.Mutex
 	outcomes := map[string][]string{}
 	t.Cleanup(func() { t.Logf("%s: %s", flavour, summary(outcomes)) })
-	for _, p := range choose(t, dialect{flavour.MariaDB()}.traits(), fixed) {
+	for _, p := range choose(t, all, fixed) {
 		t.Run(p.String(), func(t *testing.T) {
 			t.Parallel()
 			x := &site{t: t, past: p, dialect: dialect{flavour.MariaDB()}, exempt: map[string]bool{}}
@@ -53,8 +60,7 @@ func runCases(t *testing.T, flavour mysqltest.Flavour, fixed string) {
 				defer mu.Unlock()
 				outcomes[outcome] = append(outcomes[outcome], p.String())
 			})
-			x.setUp(flavour)
-			x.run()
+			test(x)
 		})
 	}
 }

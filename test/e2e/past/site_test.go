@@ -23,7 +23,8 @@ type site struct {
 	servers []*server
 	current atomic.Pointer[server] // where applications connect
 	node    *rig.Process
-	secret  string // the file with the password of the administrator
+	secret  string   // the file with the password of the administrator
+	through []string // see mysqltest.Options
 
 	book   *rig.Book
 	tables []string // of the ledger
@@ -77,7 +78,7 @@ func (x *site) setUp(flavour mysqltest.Flavour) {
 func (x *site) startServer(name string, role place, flavour mysqltest.Flavour) *server {
 	s := &server{dialect: x.dialect, t: x.t, site: x, past: x.past.at(role), had: map[string]rows{}}
 	s.Instance = mysqltest.Start(x.t, mysqltest.Options{
-		Name: name, Flavour: flavour, Args: s.options(""), Persist: true, Own: true,
+		Name: name, Flavour: flavour, Args: s.options(""), Persist: true, Own: true, Through: x.through,
 	})
 	s.query("SET sql_log_bin = 0; " + schema)
 	for _, tr := range s.past {

@@ -58,6 +58,16 @@ func Installed(t testing.TB, flavour Flavour, args ...string) string {
 	return path
 }
 
+// OpenPlugins returns Options.Through for a MariaDB whose plugins each user can read. mariadb-backup loads the
+// plugin for keys from the directory that the server names. mysqld is a result of Installed.
+func OpenPlugins(mysqld string) []string {
+	dirs, _ := filepath.Glob(filepath.Dir(mysqld) + "/*/root/usr/lib/mysql/plugin")
+	if len(dirs) == 0 { // a server of the system
+		return nil
+	}
+	return []string{"/bin/sh", "-c", `exec "$@" --plugin-dir="$0"`, dirs[0]}
+}
+
 // Install writes a script into dir that runs the server with args, and returns its path. A MariaDB also gets
 // mariadb-backup. The cache is usually in a private home, so dir gets links to its files, or copies.
 func (s *Server) Install(dir string, args ...string) (string, error) {
