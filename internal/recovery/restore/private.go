@@ -48,9 +48,15 @@ func (g Goal) Replay(
 	if st.left(g.place) == 0 {
 		return nil, g.r.fits(ctx, st, g.place)
 	}
-	if doubts, err = g.unrepeatable(ctx, st.Executed); err != nil {
+	var hidden implicits
+	if _, err := hidden.read(ctx, c); err != nil {
 		return nil, err
 	}
+	statements, err := g.unrepeatable(ctx, st.Executed, hidden)
+	if err != nil {
+		return nil, err
+	}
+	backup := st.Executed.Clone()
 	copies, err := g.memoryCopies(ctx, c, st.Executed)
 	if err != nil {
 		return nil, err
@@ -75,6 +81,14 @@ func (g Goal) Replay(
 	}
 	doubts.Add("memory", m.warnings...)
 	doubts.Add("remote", remote.doubts...)
+	grown := false
+	if err == nil {
+		grown, err = hidden.read(ctx, c)
+	}
+	if grown { // the replay has created some
+		statements, err = g.unrepeatable(ctx, backup, hidden)
+	}
+	doubts = append(statements, doubts...)
 	if errors.Is(err, ErrApply) {
 		err = g.explainApply(ctx, st, err, doubts)
 	}

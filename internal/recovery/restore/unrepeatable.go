@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -34,7 +35,7 @@ type suspects []*suspect
 
 // unrepeatable returns the doubts about the statements after a backup that can store other rows in a replay. It
 // skips the parts of the archive whose lists show no such statement.
-func (g Goal) unrepeatable(ctx context.Context, backup gtid.Set) (Doubts, error) {
+func (g Goal) unrepeatable(ctx context.Context, backup gtid.Set, hidden implicits) (Doubts, error) {
 	var all suspects
 	sieve := &scan.Sieve{Binlog: indexed{g.r.Binlog}, Needs: all.needs}
 	files, far := g.r.Binlog.Status().Files, catalogue.Progress{}
@@ -56,7 +57,7 @@ func (g Goal) unrepeatable(ctx context.Context, backup gtid.Set) (Doubts, error)
 				numbered = numbered || e.Data[binlog.HeaderSize] == insertID
 			}
 			if e.Statement != nil && !e.Statement.Comment {
-				all.follow(e.Statement, tx.GTID, numbered)
+				all.follow(e.Statement, tx.GTID, numbered, hidden)
 				numbered = false
 			}
 		})
@@ -94,8 +95,9 @@ func (l *suspects) needs(f *scan.Frame) bool {
 }
 
 // follow takes the next statement. A doubt ends with its table, and goes along with a new name.
-func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool) {
-	why := s.Unrepeatable(numbered)
+func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool, hidden implicits) {
+	runs := hidden.of(s)
+	why := cmp.Or(runs.why, s.Unrepeatable(numbered))
 	if why == "" && len(*l) == 0 {
 		return
 	}
@@ -120,7 +122,7 @@ func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool) {
 	find := func() int {
 		return slices.IndexFunc(*l, func(x *suspect) bool { return x.why == why && slices.Equal(x.named, e.Tables) })
 	}
-	if e.Unknown || find() < 0 && len(*l) >= maxSuspects {
+	if e.Unknown || runs.trigger || find() < 0 && len(*l) >= maxSuspects { // a trigger can change any table
 		e.Tables = nil
 	}
 	if find() < 0 {

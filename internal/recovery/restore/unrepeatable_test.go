@@ -14,17 +14,24 @@ import (
 func TestSuspects(t *testing.T) {
 	sid := set(t, sourceUUID+":1").SIDs()[0]
 	const number = " ADD id SERIAL; "
+	hidden := implicits{
+		{table: scan.Name{Schema: "d", Table: "t"}, on: scan.Insert, why: "may take a default"},
+		{table: scan.Name{Schema: "d", Table: "u"}, on: scan.Update, trigger: true, why: "fires"},
+	}
 	for statements, want := range map[string]string{
 		"FLUSH TABLES; ALTER TABLE t" + number + "ALTER TABLE t FORCE":  "a statement in " + sourceUUID + ":2 numbers",
 		"ALTER TABLE u" + number + "RENAME TABLE u TO t; DROP TABLE u":  "`d`.`t` may have other rows",
 		"ALTER TABLE u" + number + "ALTER TABLE t FORCE":                "",
 		"ALTER TABLE t" + number + "DROP DATABASE d":                    "",
+		"INSERT INTO t VALUES ()":                                       "may take a default",
+		"UPDATE t SET a = 1; INSERT INTO u VALUES (); DELETE FROM u":    "",
+		"INSERT INTO u VALUES () ON DUPLICATE KEY UPDATE a = 1":         "some tables",
 		"SELECT f(); DROP TABLE t":                                      "some tables",
 		strings.Repeat("DELETE FROM t LIMIT 1; ", 200) + "DROP TABLE u": "each of 200 statements",
 	} {
 		var all suspects
 		for i, text := range strings.Split(statements, "; ") {
-			all.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{SID: sid, GNO: int64(i + 1)}, false)
+			all.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{SID: sid, GNO: int64(i + 1)}, false, hidden)
 		}
 		got := strings.Join(all.doubts().About(scan.Name{Schema: "d", Table: "t"}).Texts(), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") {

@@ -28,9 +28,7 @@ func (s *Statement) Unrepeatable(numbered bool) string {
 	if !e.Kind.ChangesRows() && (e.Kind != DDL || len(e.Tables) == 0) {
 		return ""
 	}
-	tokens := qualify(s.Text, lex(s.Text, s.dialect, version.IsMariaDB(s.dialect.Server), len(s.Text)))
-	tokens = slices.DeleteFunc(tokens, func(t lexer.Token) bool { return t.Kind == lexer.Bad })
-	p := &parser{Cursor: lexer.Cursor{Text: s.Text, Tokens: append(tokens, lexer.Token{})}}
+	p := s.whole()
 	for p.Accept("SET STATEMENT") {
 		p.skipTo("FOR")
 	}
@@ -53,6 +51,23 @@ func (s *Statement) Unrepeatable(numbered bool) string {
 		return "is too long to be checked"
 	}
 	return why
+}
+
+// VaryingValue says why an expression or the body of a trigger can have another result in a replay, or returns "".
+func VaryingValue(text string) string { return (&Statement{Text: text}).whole().varyingValue() }
+
+// whole returns a parser with all tokens.
+func (s *Statement) whole() *parser {
+	tokens := qualify(s.Text, lex(s.Text, s.dialect, version.IsMariaDB(s.dialect.Server), len(s.Text)+1))
+	tokens = slices.DeleteFunc(tokens, func(t lexer.Token) bool { return t.Kind == lexer.Bad })
+	return &parser{Cursor: lexer.Cursor{Text: s.Text, Tokens: append(tokens, lexer.Token{})}}
+}
+
+// Fires reports whether a change of rows in statement format can fire the triggers of a kind.
+func (s *Statement) Fires(k Kind) bool {
+	own := s.Effect().Kind
+	return own == k || own == Insert &&
+		(k == Update && s.whole().has("ON DUPLICATE KEY") || k == Delete && s.whole().has("REPLACE"))
 }
 
 const (
@@ -124,8 +139,8 @@ func (p parser) varyingRows(numbered bool) string {
 }
 
 // varyingColumns judges the clauses of ALTER TABLE. A column that becomes AUTO_INCREMENT gets numbers only in place
-// of NULL and 0. That is unlikely if it has a key already, as in a change from INT to BIGINT.
-func (p parser) varyingColumns() string {
+// of NULL and 0. The statement does not show whether it was one before, as in a change from INT to BIGINT.
+func (p parser) varyingColumns() (weak string) {
 	if p.has("IMPORT TABLESPACE", "IMPORT PARTITION") {
 		return "takes its rows from a file"
 	}
@@ -138,9 +153,12 @@ func (p parser) varyingColumns() string {
 		if clause.hasNumbering() && (adds || addsKey) {
 			return numbersRows
 		}
+		if clause.hasNumbering() {
+			weak = "numbers the rows with NULL or 0, unless its column was AUTO_INCREMENT before"
+		}
 		if why := clause.varyingValue(); why != "" && adds {
 			return why
 		}
 	}
-	return ""
+	return weak
 }

@@ -24,7 +24,7 @@ func TestUnrepeatable(t *testing.T) {
 		"REPLACE INTO t SELECT * FROM u":                                            "duplicate rows",
 		"UPDATE IGNORE t SET id = id + 1":                                           "duplicate rows",
 		"SELECT `d`.`f`()":                                                          "stored function",
-		"ALTER TABLE t MODIFY id BIGINT NOT NULL AUTO_INCREMENT, AUTO_INCREMENT=5":  "",
+		"ALTER TABLE t MODIFY id BIGINT NOT NULL AUTO_INCREMENT, AUTO_INCREMENT=5":  "NULL or 0",
 		"ALTER TABLE t ADD serial INT COMMENT 'AUTO_INCREMENT', AUTO_INCREMENT 5":   "",
 		"ALTER TABLE t ADD `auto_increment` INT AFTER serial, ADD KEY user (a)":     "",
 		"ALTER TABLE t ADD at DATETIME DEFAULT NOW(), ALTER u SET DEFAULT (UUID())": "",

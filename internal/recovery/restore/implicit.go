@@ -1,0 +1,64 @@
+package restore
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/storage/scan"
+)
+
+// implicit is a trigger or a default that can give another value at each run. Only a change in statement format
+// runs it again in a replay.
+type implicit struct {
+	table   scan.Name
+	on      scan.Kind
+	trigger bool
+	why     string // it follows the words "the statement"
+}
+
+type implicits []implicit
+
+// read adds those of a server, and reports whether any is new.
+func (l *implicits) read(ctx context.Context, c instance.Querier) (grown bool, _ error) {
+	for _, sql := range []string{
+		"SELECT EVENT_OBJECT_SCHEMA AS db, EVENT_OBJECT_TABLE AS t, EVENT_MANIPULATION AS kind, TRIGGER_NAME AS name, " +
+			"ACTION_STATEMENT AS body FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA NOT IN ",
+		"SELECT TABLE_SCHEMA AS db, TABLE_NAME AS t, COLUMN_DEFAULT AS body FROM information_schema.COLUMNS " +
+			"WHERE COLUMN_DEFAULT LIKE '%(%' AND TABLE_SCHEMA NOT IN ",
+	} {
+		rows, err := instance.Rows(ctx, c, sql+instance.SystemSchemas)
+		if err != nil {
+			return false, err
+		}
+		for _, row := range rows {
+			x := implicit{table: scan.Name{Schema: row["db"], Table: row["t"]}, on: scan.Insert}
+			what, body := "may take a default", strings.ReplaceAll(row["body"], `\'`, "'") // as MySQL shows quotes
+			if x.trigger = row["name"] != ""; x.trigger {
+				what = "fires the trigger " + quoted(scan.Name{Schema: row["db"], Table: row["name"]})
+				x.on, body = scan.Kind(strings.ToLower(row["kind"])), row["body"]
+			}
+			why := scan.VaryingValue(body)
+			x.why = what + " that " + why
+			if why != "" && !slices.Contains(*l, x) {
+				*l, grown = append(*l, x), true
+			}
+		}
+	}
+	return grown, nil
+}
+
+// of returns the first one that a statement may run, or zero.
+func (l *implicits) of(s *scan.Statement) implicit {
+	if len(*l) == 0 || s.Comment {
+		return implicit{}
+	}
+	e := s.Effect()
+	for _, x := range *l {
+		if e.Touches(x.table.Schema, x.table.Table) && s.Fires(x.on) {
+			return x
+		}
+	}
+	return implicit{}
+}
