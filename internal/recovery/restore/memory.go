@@ -87,7 +87,6 @@ func (m *memoryReplay) replay(ctx context.Context, end stream.Place, without []m
 func (m *memoryReplay) nextPart(
 	ctx context.Context, st looked, failed mysqlctl.Table, engines map[mysqlctl.Table]string,
 ) (place stream.Place, onlyRows bool, err error) {
-	const other = "use a later backup, or end before this transaction with --before-gtid"
 	var end binlog.Position
 	begun := true // the server may have begun the transaction
 	err = m.eachLacking(ctx, st.Executed, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
@@ -101,8 +100,8 @@ func (m *memoryReplay) nextPart(
 			}
 		})
 		if changes && (lasting || statement && end.File == "") { // a second attempt could change a table twice
-			return false, refuse(other, "%w: %s changes the MEMORY table %s, which is empty in a backup. It also "+
-				"has a statement, or changes a table that cannot roll back", ErrApply, tx.GTID, failed)
+			return false, refuse(laterOrBefore, "%w: %s changes the MEMORY table %s, which is empty in a backup. "+
+				"It also has a statement, or changes a table that cannot roll back", ErrApply, tx.GTID, failed)
 		}
 		begun = begun && !changes
 		if !statement || end.File == "" {
@@ -110,12 +109,25 @@ func (m *memoryReplay) nextPart(
 		}
 		return !statement, err
 	})
-	if err == nil && end.File != "" {
-		place, err = m.r.at(end).Binlog.Find(ctx, stream.Target{Position: end})
-	}
-	unwanted := place.Executed.Subtract(st.Executed).Intersect(m.abandoned(end.File))
-	if err == nil && (st.left(place) == 0 || !unwanted.IsEmpty()) {
-		err = refuse(other, "%w: %s", ErrApply, st.Failed)
+	switch {
+	case err != nil:
+	case end.File == "":
+		err = refuse(laterOrBefore, "%w: %s", ErrApply, st.Failed)
+	default:
+		place, err = m.pauseAt(ctx, st, end)
 	}
 	return place, onlyRows, err
+}
+
+const laterOrBefore = "use a later backup, or end before this transaction with --before-gtid"
+
+// pauseAt returns the place of a position before the moment. It refuses one at which a server would get nothing,
+// or transactions of another history.
+func (g Goal) pauseAt(ctx context.Context, st looked, end binlog.Position) (stream.Place, error) {
+	place, err := g.r.at(end).Binlog.Find(ctx, stream.Target{Position: end})
+	unwanted := place.Executed.Subtract(st.Executed).Intersect(g.abandoned(end.File))
+	if err == nil && (st.left(place) == 0 || !unwanted.IsEmpty()) {
+		err = refuse(laterOrBefore, "%w: %s", ErrApply, cmp.Or(st.Failed, "the replay cannot pause at "+end.String()))
+	}
+	return place, err
 }

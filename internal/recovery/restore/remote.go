@@ -56,18 +56,14 @@ func (l *remoteTables) follow(s *scan.Statement) handling {
 		engine, creates = definedEngine(s.Text)
 	}
 	local := slices.DeleteFunc(slices.Clone(tables), l.has)
-	forget := func() {
-		*l = slices.DeleteFunc(*l, func(n scan.Name) bool {
-			return slices.Contains(tables, n) || slices.Contains(tables, scan.Name{Schema: n.Schema})
-		})
-	}
+	forget := func() { *l = slices.DeleteFunc(*l, targetOf(e)) }
 	const unloaded = "the scratch server loads no engine for remote tables, so "
 	switch {
 	case slices.Contains(instance.RemoteEngines, engine):
 		*l = append(*l, local...)
 		return handling{alone: true, without: tables, doubt: fmt.Sprintf(unloaded+"%s did not get the engine %s. "+
 			"Define that table again", quoted(tables[0]), strings.ToUpper(engine))}
-	case len(tables) == 1 && tables[0].Table == "" && slices.ContainsFunc(*l, inSchema(tables[0].Schema)):
+	case len(tables) == 1 && tables[0].Table == "" && slices.ContainsFunc(*l, targetOf(e)):
 		forget()
 		return handling{alone: true}
 	case len(local) == len(tables):
@@ -94,10 +90,6 @@ func (l *remoteTables) follow(s *scan.Statement) handling {
 		return h
 	}
 	return handling{alone: true}
-}
-
-func inSchema(schema string) func(scan.Name) bool {
-	return func(n scan.Name) bool { return n.Schema == schema }
 }
 
 // definedEngine returns the engine that DDL gives its table, in lower case, and whether the verb is CREATE.
@@ -147,12 +139,9 @@ func (r *remoteReplay) run(ctx context.Context, st looked) (looked, error) {
 		}
 		end := g.place
 		if p.end.File != "" {
-			if end, err = g.placeAt(ctx, st, p.end); err != nil {
+			if end, err = g.pauseAt(ctx, st, p.end); err != nil {
 				return st, err
 			}
-		}
-		if st.left(end) == 0 {
-			return st, fmt.Errorf("%w: the replay cannot pass %s", ErrApply, p.end)
 		}
 		st, err = r.replay(ctx, end, p.without)
 		if errors.Is(err, ErrApply) && len(p.orWithout) > 0 {
@@ -215,14 +204,4 @@ func (r *remoteReplay) nextPart(ctx context.Context, g Goal, st looked) (p part,
 		return !own.alone, err
 	})
 	return p, err
-}
-
-// placeAt returns the place of a position before the moment. It refuses one at which a server would get
-// transactions of another history.
-func (g Goal) placeAt(ctx context.Context, st looked, end binlog.Position) (stream.Place, error) {
-	place, err := g.r.at(end).Binlog.Find(ctx, stream.Target{Position: end})
-	if err == nil && !place.Executed.Subtract(st.Executed).Intersect(g.abandoned(end.File)).IsEmpty() {
-		err = refuse("use a later backup", "%w: the replay cannot pause at %s", ErrApply, end)
-	}
-	return place, err
 }

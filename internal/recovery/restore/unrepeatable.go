@@ -9,7 +9,6 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/scan"
 )
@@ -94,6 +93,13 @@ func (l *suspects) needs(f *scan.Frame) bool {
 	return false
 }
 
+// targetOf returns a function that reports whether a statement names a table, or its whole database.
+func targetOf(e scan.Effect) func(scan.Name) bool {
+	return func(n scan.Name) bool {
+		return slices.Contains(e.Tables, n) || slices.Contains(e.Tables, scan.Name{Schema: n.Schema})
+	}
+}
+
 // follow takes the next statement. A doubt ends with its table, and goes along with a new name.
 func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool, hidden implicits) {
 	runs := hidden.of(s)
@@ -102,9 +108,7 @@ func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool, hidden
 		return
 	}
 	e := s.Effect()
-	isTarget := func(n scan.Name) bool {
-		return slices.Contains(e.Tables, n) || slices.Contains(e.Tables, scan.Name{Schema: n.Schema})
-	}
+	isTarget := targetOf(e)
 	*l = slices.DeleteFunc(*l, func(x *suspect) bool {
 		switch {
 		case !slices.ContainsFunc(x.tables, isTarget):
@@ -140,7 +144,7 @@ func (l *suspects) doubts() (all Doubts) {
 	for _, x := range *l {
 		var names []string
 		for _, n := range x.tables {
-			names = append(names, lexer.QuoteName(n.Schema)+"."+lexer.QuoteName(n.Table))
+			names = append(names, quoted(n))
 		}
 		what := "some tables"
 		if len(names) > 0 {

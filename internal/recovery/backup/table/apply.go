@@ -74,11 +74,8 @@ func (p *Plan) clean(s *session, wait time.Duration) {
 	lock := fmt.Sprintf("SELECT GET_LOCK('%s%.8x', %.0f) AS got, IS_USED_LOCK('%[1]s%.8[2]x') AS holder",
 		temporaryPrefix, sha256.Sum256([]byte(database)), wait.Seconds())
 	if row := s.row(lock); s.err == nil && row["got"] != "1" {
-		s.err = fmt.Errorf(
-			"another restore writes into %s, in connection %s: wait for its end",
-			database,
-			row["holder"],
-		)
+		s.err = fmt.Errorf("another restore writes into %s, in connection %s: wait for its end", database,
+			row["holder"])
 	}
 	for _, row := range s.about("TABLES", "TABLE_SCHEMA", database, "") {
 		if name := row["TABLE_NAME"]; isTemporary(name) {

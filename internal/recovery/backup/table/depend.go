@@ -148,7 +148,7 @@ func (r review) used(program Program) {
 
 // columnNames returns the columns of a table in lower case.
 func (s *session) columnNames(n Name) (names []string) {
-	for _, row := range s.about("COLUMNS", "TABLE_SCHEMA", n.Schema, "AND TABLE_NAME = "+instance.Literal(n.Table)) {
+	for _, row := range s.aboutTable("COLUMNS", n) {
 		names = append(names, strings.ToLower(row["COLUMN_NAME"]))
 	}
 	return names

@@ -149,7 +149,7 @@ func (t *Table) alter(clauses ...string) string {
 // describe returns a line for each column and each part of an index, as a server has understood them.
 func (s *session) describe(n Name) (lines []string) {
 	add := func(view, kind, name string, fields ...string) {
-		for _, row := range s.about(view, "TABLE_SCHEMA", n.Schema, "AND TABLE_NAME = "+instance.Literal(n.Table)) {
+		for _, row := range s.aboutTable(view, n) {
 			if row["DATA_TYPE"] == "timestamp" { // MySQL shows it in the zone of the session that has set it
 				row["COLUMN_DEFAULT"] = ""
 			}
@@ -157,9 +157,7 @@ func (s *session) describe(n Name) (lines []string) {
 			for _, field := range fields {
 				line += row[field] + "\x00"
 			}
-			if row["TABLE_NAME"] == n.Table {
-				lines = append(lines, line)
-			}
+			lines = append(lines, line)
 		}
 	}
 	add("COLUMNS", "column", "COLUMN_NAME", "ORDINAL_POSITION", "COLUMN_TYPE", "IS_NULLABLE", "COLUMN_DEFAULT",

@@ -112,16 +112,15 @@ func (s *session) row(sql string) map[string]string { return append(s.rows(sql),
 // about returns the rows of a view of information_schema in which a column names a database. Some views ignore
 // case, so it compares the name again.
 func (s *session) about(view, column, schema, rest string) []map[string]string {
-	rows := s.rows(
-		fmt.Sprintf(
-			"SELECT * FROM information_schema.%s WHERE %s = %s %s",
-			view,
-			column,
-			instance.Literal(schema),
-			rest,
-		),
-	)
+	rows := s.rows(fmt.Sprintf("SELECT * FROM information_schema.%s WHERE %s = %s %s", view, column,
+		instance.Literal(schema), rest))
 	return slices.DeleteFunc(rows, func(row map[string]string) bool { return row[column] != schema })
+}
+
+// aboutTable is about for a view with TABLE_SCHEMA and TABLE_NAME.
+func (s *session) aboutTable(view string, n Name) []map[string]string {
+	return slices.DeleteFunc(s.about(view, "TABLE_SCHEMA", n.Schema, "AND TABLE_NAME = "+instance.Literal(n.Table)),
+		func(row map[string]string) bool { return row["TABLE_NAME"] != n.Table })
 }
 
 // tables returns the tables and views of a database by name, except temporary copies.
