@@ -69,8 +69,7 @@ func NeedSpace(dir string, bytes uint64) error {
 	if err != nil || free >= bytes {
 		return err
 	}
-	return fmt.Errorf("%s has %d MiB free, and about %d MiB are needed. Free some space, or choose a directory "+
-		"on another disk", dir, free>>20, bytes>>20+1)
+	return fmt.Errorf("%s has %d MiB free, and about %d MiB are needed. %s", dir, free>>20, bytes>>20+1, freeSpace)
 }
 
 // Inspect returns an error if a server runs on a data directory, or if its files lead out of it. It changes

@@ -162,15 +162,17 @@ func (p *process) endsWithin(limit time.Duration) bool {
 	}
 }
 
-// ErrDiskFull means that a program was ended because it could not write.
+// ErrDiskFull means that a program could not write.
 var ErrDiskFull = errors.New("a disk is full")
+
+const freeSpace = "Free some space, or choose a directory on another disk"
 
 // failure describes a process that has ended.
 func (p *process) failure() error {
 	switch {
 	case p.log.matches(diskFull):
-		return fmt.Errorf("%w, so %s cannot continue. Free some space, or choose a directory on another disk. "+
-			"Its log says:%s", ErrDiskFull, p.name, p.log.quote())
+		return fmt.Errorf("%w, so %s cannot continue. %s. Its log says:%s", ErrDiskFull, p.name, freeSpace,
+			p.log.quote())
 	case p.err == nil:
 		return fmt.Errorf("%s has ended. Its log says:%s", p.name, p.log.quote())
 	}

@@ -261,16 +261,21 @@ func (s *Server) Listen() (net.Listener, error) {
 	return net.FileListener(f)
 }
 
-// Explain adds the server's log to an error if the server has died.
+// Explain adds the server's log to an error if the server has died. It also recognizes a full disk.
 func (s *Server) Explain(err error) error {
 	var told explained
-	if err == nil || errors.As(err, &told) || !s.process.endsWithin(200*time.Millisecond) {
-		return err
+	const noSpace, tableFull, noTablespace = 1021, 1114, 3675
+	switch {
+	case err == nil || errors.As(err, &told):
+	case s.process.endsWithin(200 * time.Millisecond):
+		return explained{fmt.Errorf("%w: %w", err, s.process.failure())}
+	case wire.IsCode(err, noSpace, tableFull, noTablespace): // the log may not name the cause
+		return explained{fmt.Errorf("%w. Probably %w. %s", err, ErrDiskFull, freeSpace)}
 	}
-	return explained{fmt.Errorf("%w: %w", err, s.process.failure())}
+	return err
 }
 
-// explained is an error that quotes the log.
+// explained is a result of Explain.
 type explained struct{ error }
 
 func (e explained) Unwrap() error { return e.error }

@@ -15,6 +15,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
 )
@@ -203,5 +204,15 @@ func TestServer(t *testing.T) {
 				t.Errorf("left: %v, %v", left, err)
 			}
 		})
+	}
+}
+
+// TestFullTable: a server can report a full disk only to its client.
+func TestFullTable(t *testing.T) {
+	s := &Server{process: &process{}}
+	for code, full := range map[uint16]bool{1114: true, 1146: false} {
+		if err := s.Explain(&wire.Error{Code: code}); errors.Is(err, ErrDiskFull) != full {
+			t.Errorf("got %v", err)
+		}
 	}
 }
