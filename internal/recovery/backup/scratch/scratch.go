@@ -268,7 +268,11 @@ func (s *Server) Explain(err error) error {
 	switch {
 	case err == nil || errors.As(err, &told):
 	case s.process.endsWithin(200 * time.Millisecond):
-		return explained{fmt.Errorf("%w: %w", err, s.process.failure())}
+		failure := s.process.failure()
+		if errors.Is(failure, ErrDiskFull) { // err is only its consequence
+			return explained{failure}
+		}
+		return explained{fmt.Errorf("%w: %w", err, failure)}
 	case wire.IsCode(err, noSpace, tableFull, noTablespace): // the log may not name the cause
 		return explained{fmt.Errorf("%w. Probably %w. %s", err, ErrDiskFull, freeSpace)}
 	}

@@ -216,3 +216,15 @@ func TestFullTable(t *testing.T) {
 		}
 	}
 }
+
+func TestDiskFullLines(t *testing.T) {
+	for line, full := range map[string]bool{
+		"InnoDB: preallocating 3145728 bytes for file ./shop/big.ibd failed with error 28": true,
+		"InnoDB: Operating system error number 122 in a file operation":                    true,
+		"failed with error 1227": false,
+	} {
+		if diskFull.MatchString(line) != full {
+			t.Errorf("%s: want %v", line, full)
+		}
+	}
+}
