@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/readproxy"
 	"kingbus/internal/settings/password"
@@ -15,7 +16,7 @@ func (n *Node) startReads() {
 	n.reads = readproxy.New(readproxy.Config{
 		Address: n.readsAddress, Login: n.readsLogin, Max: n.cfg.Reads.Connections, Log: n.log.With("part", "reads"),
 		Dialer: &n.dialer, Source: func() map[string]string { return n.stream.SourceVariables() },
-		Unreadable: n.roster.Unreadable,
+		Unreadable: fleet.NewGate(n.servers).Unreadable,
 	})
 	n.stops = append(n.stops, stage{"reads", func(context.Context) error {
 		n.reads.Close()

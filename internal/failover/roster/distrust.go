@@ -4,9 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
-	"slices"
-	"strconv"
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
@@ -36,12 +33,14 @@ func (r *Roster) Distrust(s mysqlctl.Server, seen Observed) health.Distrust {
 	return d
 }
 
+// MayDistrust reports whether Gate can refuse any server. It spares forwarded reads a look at their server.
+func (r *Roster) MayDistrust() bool {
+	return len(r.Rewinds) > 0 || len(r.unsynced) > 0 || r.Values[history.RewoundKey] != nil
+}
+
 // Gate returns an error if a reason to distrust a server blocks a use of it: see health.Distrust.Gate. The error
-// names the way on. A server that is not managed needs only an address or a UUID.
+// names the way on.
 func (r *Roster) Gate(use health.Effect, s mysqlctl.Server, seen Observed) error {
-	if w, found := r.Unfinished(s); found && s.Name == "" {
-		s.Name, s.UUID = w.Server, w.UUID
-	}
 	refusal := r.Distrust(s, seen).Gate(use, s.Name, s.Maria()).Refusal()
 	if refusal == nil {
 		return nil
@@ -53,22 +52,6 @@ func (r *Roster) Gate(use health.Effect, s mysqlctl.Server, seen Observed) error
 // errant transactions.
 func RewoundIn(now stream.Status, executed gtid.Set) *history.Refusal {
 	return now.Rewinds.Check(executed.Intersect(now.Executed), now.Histories.Current(), now.HistoryNow())
-}
-
-// Unreadable returns an error if a server must get no reads, because its rewind is unfinished. The server may have
-// several addresses, so Unreadable asks for its mysqlctl.Server.UUID while there is such a rewind.
-func (s *Store) Unreadable(address string, identify func() (string, error)) error {
-	now := s.Now()
-	if !slices.ContainsFunc(now.Rewinds, RewindRecord.unfinished) {
-		return nil
-	}
-	uuid, err := identify()
-	if err != nil {
-		return err
-	}
-	host, port, _ := net.SplitHostPort(address) // the UUID is enough
-	number, _ := strconv.ParseUint(port, 10, 16)
-	return now.Gate(health.BlocksReads, mysqlctl.Server{Host: host, Port: uint16(number), UUID: uuid}, Observed{})
 }
 
 // ErrNeedsCopy is returned for a server that the nodes refuse until it has other data.

@@ -2,10 +2,7 @@ package roster
 
 import (
 	"cmp"
-	"encoding/json"
 
-	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/health"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/follow"
 )
@@ -19,17 +16,9 @@ func ForOperators(settings meta.Keeper) meta.Keeper {
 		if _, changes := values[follow.Key]; !changes {
 			return nil
 		}
-		now := Read(before)
-		if sw, err := now.Switch(); err != nil || sw != nil && sw.NeedsSource() {
+		if sw, err := Read(before).Switch(); err != nil || sw != nil && sw.NeedsSource() {
 			return cmp.Or(err, ErrBusy)
 		}
-		return checkFollowed(now, values[follow.Key])
+		return nil
 	}}
-}
-
-// checkFollowed returns an error if a value of follow.Key names the server of an unfinished rewind.
-func checkFollowed(now *Roster, value json.RawMessage) error {
-	var s mysqlctl.Server // its host and its port
-	_ = json.Unmarshal(value, &s)
-	return now.Gate(health.BlocksFollowing, s, Observed{})
 }

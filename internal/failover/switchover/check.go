@@ -190,21 +190,15 @@ func (r *Runner) approach(ctx context.Context, sw *roster.Switch, old instance.S
 
 // promoted checks that a server accepts writes, and has everything that kingbus has.
 func (r *Runner) promoted(ctx context.Context, sw *roster.Switch, to mysqlctl.Server) error {
-	if err := r.fleet.Now().Gate(health.BlocksFollowing, to,
-		roster.Observed{}); err != nil { // a rewind can block queries
+	// The records come first, because a rewind can block queries.
+	if err := r.fleet.Now().Gate(health.BlocksFollowing, to, roster.Observed{}); err != nil {
 		return err
 	}
 	stored := r.fleet.Stream.Status().Executed // first, because the source and the server may both go on
-	st, err := r.fleet.Dial.Probe(ctx, to)
-	if err != nil {
-		return err
-	}
 	ask, done := r.fleet.Asking(0)
 	defer done()
-	crash, err := ask.CrashOf(ctx, to)
-	if err == nil {
-		err = r.fleet.Now().Gate(health.BlocksFollowing, to, roster.Observed{Crash: crash})
-	}
+	l := ask.Look(ctx, to, instance.Role|instance.GTIDs)
+	st, err := l.Read(), cmp.Or(l.Err(), r.fleet.Now().Gate(health.BlocksFollowing, to, l.Observed()))
 	switch lacks := st.Lacks(stored); {
 	case err != nil:
 		return err

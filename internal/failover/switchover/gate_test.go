@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
@@ -38,8 +39,8 @@ func TestGate(t *testing.T) {
 	for reason, want := range map[string]string{
 		"none":                  "",
 		"unfinished rewind":     "candidate donor balancer promoted reads change",
-		"restart without syncs": "candidate donor balancer promoted",
-		"rewound GTIDs":         "candidate donor balancer promoted",
+		"restart without syncs": "candidate donor balancer promoted reads change",
+		"rewound GTIDs":         "candidate donor balancer promoted reads change",
 	} {
 		runBubble(t, reason, func(t *testing.T) {
 			ctx, one, two := t.Context(), startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -63,9 +64,10 @@ func TestGate(t *testing.T) {
 			note("balancer", list[1].Inconsistent)
 			two.readOnly = false
 			note("promoted", r.promoted(ctx, &roster.Switch{}, two.Server) != nil)
-			note("reads", m.Unreadable("alias:1", func() (string, error) { return two.UUID, nil }) != nil)
+			gate := fleet.NewGate(m.Fleet)
+			note("reads", gate.Unreadable(ctx, "alias:1", func() (string, error) { return two.UUID, nil }) != nil)
 			change := map[string]json.RawMessage{follow.Key: meta.Encode(two.Server)}
-			note("change", roster.ForOperators(c).ChangeSettings(ctx, c.Settings().Revision, change) != nil)
+			note("change", gate.ForOperators().ChangeSettings(ctx, c.Settings().Revision, change) != nil)
 			if got := strings.Join(got, " "); got != want {
 				t.Errorf("refused: %q, want %q", got, want)
 			}

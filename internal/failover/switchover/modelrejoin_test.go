@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
@@ -216,7 +217,8 @@ func (w *world) failedRewind(ctx context.Context, old *machine) {
 	renamed := old.Server
 	renamed.Name, renamed.Host = "other", "alias"
 	w.expect(m.Store.Now().Barred(renamed) != nil, "another name ends the bar")
-	w.expect(m.Unreadable("alias:1", func() (string, error) { return old.UUID, nil }) != nil, "it gets reads")
+	unreadable := fleet.NewGate(m.Fleet).Unreadable(ctx, "alias:1", func() (string, error) { return old.UUID, nil })
+	w.expect(unreadable != nil, "it gets reads")
 	w.expect(m.Store.Now().Gate(health.BlocksFollowing, old.Server, roster.Observed{}) != nil, "kingbus can follow it")
 	w.expect(errors.Is(m.Attach(ctx, old.Name), roster.ErrNeedsCopy), "it can be attached")
 	despite := []string{health.Replication, health.ErrantTransactions}

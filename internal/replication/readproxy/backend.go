@@ -40,7 +40,7 @@ type Config struct {
 	// Clients see its error. The error is ErrOff if no account is configured.
 	Address func() (string, error)
 	// Unreadable returns why a server must get no reads now. It is called for each statement, and may be nil.
-	Unreadable func(address string, uuid func() (string, error)) error
+	Unreadable func(ctx context.Context, address string, uuid func() (string, error)) error
 	// Login returns the account for that server.
 	Login func(address string) (wire.ClientConfig, error)
 	// Dialer is that of the node. It may be nil.

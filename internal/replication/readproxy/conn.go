@@ -86,7 +86,7 @@ func (c *conn) readable(ctx context.Context) error {
 	if c.backend.cfg.Unreadable == nil {
 		return nil
 	}
-	return c.backend.cfg.Unreadable(c.Address(), func() (string, error) {
+	return c.backend.cfg.Unreadable(ctx, c.Address(), func() (string, error) {
 		if c.uuid != "" {
 			return c.uuid, nil
 		}
