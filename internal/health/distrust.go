@@ -16,6 +16,8 @@ type Distrust struct {
 	SkipsSyncs bool
 	// Crash identifies a time without syncs during which the server has restarted, or is "".
 	Crash string
+	// NonTransactional names tables that its crash as the source may have left half changed, or is "".
+	NonTransactional string
 }
 
 // Gate returns the reasons that block a use of a server: BlocksReads, BlocksFollowing or BlocksBackup.
@@ -66,4 +68,19 @@ func crashedUnsynced(c *Case) Findings {
 		}}
 	}
 	return when(c.Crash != "", Crashed(c.Name, c.Crash, c.MariaDB()))
+}
+
+// CrashedWith returns the finding for Distrust.NonTransactional.
+func CrashedWith(name, tables string) Finding {
+	f := Finding{
+		ID: CrashedTables, Server: name, Detail: tables,
+		Text: "a crash may have left changes that are in no binlog in its tables without transactions: " + tables,
+	}
+	f.Next = "compare them with the source's by CHECKSUM TABLE, and copy those that differ. Then run `" +
+		f.AcceptCommand() + "`"
+	return f
+}
+
+func crashedTables(c *Case) Findings {
+	return when(c.NonTransactional != "", CrashedWith(c.Name, c.NonTransactional))
 }

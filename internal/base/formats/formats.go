@@ -102,7 +102,11 @@ func settings() []Record {
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
 		{Setting, "shut-out", 8, nil, "the accounts of applications that each managed server lacks or has locked"},
 		{Setting, "switch-terms", 7, nil, "what a failover overrules, and whether its server was stopped"},
-		{Setting, "former/", Rewind, nil, "how a replaced source has ended, until it is a replica, by name"},
+		{
+			Setting, "former/", Rewind, map[string]uint16{"pos": Healing},
+			"how a replaced source has ended, until it is a replica, by name",
+		},
+		{Setting, "crashed/", 8, nil, "the tables without transactions of a former source that has crashed, by name"},
 		{Setting, "rewind/", Rewind, nil, "the plan and the step of a rewind, by its number"},
 		{Setting, RewindFilePrefix, Rewind, nil, "the transactions of a rewind, as a binlog file in gzip"},
 		{Setting, "rewound", Rewind, nil, "the GTIDs that rewinds have removed"},

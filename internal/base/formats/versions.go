@@ -38,6 +38,8 @@ const (
 	ArchiveMinimum = 7
 	// LongTerm is for pinned, monthly and yearly backups, which an older leader would remove.
 	LongTerm = 8
+	// Healing is for rewinds after a crash that no node has seen, and for automatic rebuilds.
+	Healing = 8
 )
 
 // Version describes a data format for docs/format/records.md.

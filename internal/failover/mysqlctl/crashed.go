@@ -3,11 +3,14 @@ package mysqlctl
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 )
 
 // Durable reports whether the binlog and the data of a server agree after a power loss.
@@ -43,6 +46,63 @@ func (c Conn) loggedBefore(ctx context.Context, file string) (gtid.Set, error) {
 		}
 	}
 	return gtid.Set{}, fmt.Errorf("the binlog file %s does not list the GTIDs before it", file)
+}
+
+// FileEnd is how a binlog file ends.
+type FileEnd int
+
+// The ends of a binlog file.
+const (
+	// EndUnknown also stands for a rotation, which says nothing about the end of the process.
+	EndUnknown FileEnd = iota
+	// EndOpen means that the same process still writes the file.
+	EndOpen
+	// EndStop is the event of a normal stop, and EndCrash a file without a last event.
+	EndStop
+	EndCrash
+)
+
+// EndOf reads a binlog file from the position of an event to its end. It can wait for a commit.
+func (c Conn) EndOf(ctx context.Context, from binlog.Position) (FileEnd, error) {
+	const columns, pos, kind, page = 6, 1, 2, 500
+	files, err := instance.Column(ctx, c, "SHOW BINARY LOGS")
+	switch i := slices.Index(files, from.File); {
+	case err != nil || i < 0 || from.Pos == 0:
+		return EndUnknown, err
+	case i == len(files)-1:
+		return EndOpen, nil
+	}
+	for {
+		events, err := c.rows(ctx, columns,
+			fmt.Sprintf("SHOW BINLOG EVENTS IN %s FROM %d LIMIT %d", instance.Literal(from.File), from.Pos, page))
+		if wire.Alive(err) { // MariaDB does not remove a torn event
+			return EndUnknown, nil
+		} else if err != nil {
+			return EndUnknown, err
+		}
+		if len(events) == 0 {
+			return EndCrash, nil
+		}
+		last := events[len(events)-1]
+		next, _ := strconv.ParseUint(string(last[pos]), 10, 64) // 0 is no progress
+		switch name := string(last[kind]); {
+		case name == "Stop":
+			return EndStop, nil
+		case name == "Rotate", len(events) == page && next <= from.Pos:
+			return EndUnknown, nil
+		case len(events) < page:
+			return EndCrash, nil
+		}
+		from.Pos = next
+	}
+}
+
+// NonTransactional returns the first tables whose rows outlast a restart, but which cannot roll back. It lacks those
+// that the account may not see.
+func (c Conn) NonTransactional(ctx context.Context) ([]string, error) {
+	return instance.Column(ctx, c, "SELECT CONCAT(table_schema, '.', table_name) AS unrecovered "+
+		"FROM information_schema.tables WHERE engine IN ('MyISAM', 'Aria', 'CSV', 'ARCHIVE') "+
+		"AND table_schema NOT IN "+instance.SystemSchemas+" ORDER BY 1 LIMIT 100")
 }
 
 // RepeatsSession reports whether a binlog file has two transactions of one session. Its client then got a

@@ -64,6 +64,7 @@ func (j *Rejoiner) attach(ctx context.Context, name string) error {
 	if err := j.fleet.Now().Barred(s); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
+	j.noteCrash(ctx, s)
 	seen := j.fleet.Now()
 	if s.Unguarded != "" { // it must not become read-only if the next steps would fail
 		err := j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
@@ -77,7 +78,7 @@ func (j *Rejoiner) attach(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	if err := j.AttachServer(ctx, s, j.mayChange(name)); err != nil || seen.Values[roster.FormerPrefix+name] == nil {
+	if err := j.AttachServer(ctx, s, true, j.mayChange(name)); err != nil || seen.Values[roster.FormerPrefix+name] == nil {
 		return err
 	}
 	return j.fleet.Store.Replace(ctx, seen, roster.FormerPrefix+name, nil)
@@ -117,8 +118,10 @@ func (j *Rejoiner) awaitLeader(ctx context.Context, s mysqlctl.Server) error {
 // It calls allowed to check that the caller still has the right to do this. The network may delay the
 // statement that makes the server read-only, and a switch may make the server the source meanwhile.
 // So AttachServer also calls allowed after that statement.
+//
+// Unless an operator has asked, it also refuses a server whose crash may have changed rows.
 func (j *Rejoiner) AttachServer(
-	ctx context.Context, server mysqlctl.Server, allowed func(context.Context) error,
+	ctx context.Context, server mysqlctl.Server, asked bool, allowed func(context.Context) error,
 ) error {
 	binlog, now := j.fleet.Stream, j.fleet.Stream.Status
 	return j.fleet.Change(ctx, j.fleet.Dial, server, func(c mysqlctl.Conn) error {
@@ -134,6 +137,11 @@ func (j *Rejoiner) AttachServer(
 		surplus := st.Errant(stored)
 		if !surplus.IsEmpty() && !keepsErrant(ctx, c, st, stored) {
 			return errSurplus(server.Name, c.MariaDB(), surplus, now().Histories)
+		}
+		if !asked {
+			if err := j.crashedTables(ctx, c, server.Name); err != nil {
+				return err
+			}
 		}
 		if err := j.fleet.Resync(ctx, c, server); err != nil {
 			return err

@@ -43,7 +43,10 @@ func (a *Automatic) rejoin(ctx context.Context, s mysqlctl.Server, seen *roster.
 		return nil
 	}
 	errant := st.Errant(stored)
-	if err = untouched(f, s, st, stored); err == nil && !errant.IsEmpty() {
+	if err = untouched(f, s, st, stored); err == nil {
+		err = a.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return a.rejoiner.crashedTables(ctx, c, s.Name) })
+	}
+	if err == nil && !errant.IsEmpty() {
 		if err = a.rewindByItself(ctx, s, f, errant); err == nil {
 			a.log.Info("rewinding a former source", "server", s.Name, "gtids", errant.Line())
 			return nil
@@ -98,7 +101,7 @@ func (a *Automatic) attachFormer(ctx context.Context, s mysqlctl.Server, seen *r
 		}
 		return errors.Join(err, ctx.Err())
 	}
-	if err := a.rejoiner.AttachServer(ctx, s, allowed); err != nil {
+	if err := a.rejoiner.AttachServer(ctx, s, false, allowed); err != nil {
 		return err
 	}
 	a.log.Info("a server has rejoined", "server", s.Name)

@@ -66,6 +66,9 @@ func (j *Rejoiner) Rebuild(ctx context.Context, name string, lose gtid.Set) (Reb
 			return Rebuild{}, err
 		}
 	}
+	if err := j.fleet.Store.Put(ctx, roster.CrashedPrefix+name, nil); err != nil {
+		return Rebuild{}, err
+	}
 	if err := j.rememberDelay(ctx, p); err != nil {
 		return Rebuild{}, err
 	}

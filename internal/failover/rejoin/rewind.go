@@ -94,6 +94,7 @@ func (j *Rejoiner) askRewind(ctx context.Context, s mysqlctl.Server, lose gtid.S
 	if more := st.Errant(j.fleet.Stream.Status().WithImported()).Subtract(lose); !more.IsEmpty() {
 		return draft{}, fmt.Errorf("%s has errant transactions that the request does not name: %s", s.Name, more.Line())
 	}
+	j.noteCrash(ctx, s)
 	d, err := j.draftRewind(ctx, s)
 	if err != nil || d.Plan.Errant.IsEmpty() {
 		return d, err

@@ -27,9 +27,12 @@ func (s *Store) Accept(ctx context.Context, findings health.Findings) error {
 			return nil, err
 		}
 		for _, f := range findings {
-			if f.ID == health.UnverifiedCopy {
+			switch {
+			case f.ID == health.UnverifiedCopy:
 				values[UnverifiedPrefix+f.Server] = nil
-			} else if f.ID != health.CrashedUnsynced && !all.Covers(f) {
+			case f.ID == health.CrashedTables:
+				values[CrashedPrefix+f.Server] = meta.Encode("")
+			case f.ID != health.CrashedUnsynced && !all.Covers(f):
 				all = append(all, f.Acceptance())
 				values[acceptedKey] = meta.Encode(all)
 			}

@@ -24,6 +24,7 @@ type Observed struct {
 // Distrust returns why the data of a server may not match its GTIDs.
 func (r *Roster) Distrust(s mysqlctl.Server, seen Observed) health.Distrust {
 	d := health.Distrust{Crash: seen.Crash, SkipsSyncs: seen.Crash == "" && r.SkipsSyncs(s.UUID)}
+	d.NonTransactional = r.Of(s.Name).Crashed
 	if err := r.Barred(s); err != nil {
 		d.Rewinding = err.Error()
 	}

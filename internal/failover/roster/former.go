@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/meta"
 )
@@ -14,9 +15,10 @@ import (
 type Former struct {
 	// Had are the transactions that it shared with kingbus.
 	Had gtid.Set `json:"had"`
-	// File is the binlog file in which it crashed. Otherwise, Doubt is why clients may have got a confirmation for its
-	// errant transactions.
-	File  string `json:"file,omitempty"`
+	// File and Pos are up to where kingbus had read its binlog at a failover. 0.5.0 stores File only without a Doubt.
+	File string `json:"file,omitempty"`
+	Pos  uint64 `json:"pos,omitempty"`
+	// Doubt is why clients may have got a confirmation for its errant transactions, or "".
 	Doubt string `json:"doubt,omitempty"`
 	// Vanished means that no node has seen its process end, so its machine may have lost power.
 	Vanished bool `json:"vanished,omitempty"`
@@ -29,12 +31,18 @@ type Former struct {
 	Final  bool     `json:"final,omitempty"`
 }
 
+// End returns File and Pos.
+func (f Former) End() binlog.Position { return binlog.Position{File: f.File, Pos: f.Pos} }
+
 // putFormer adds the record of the old source to the change that stores a step.
 func (s *Switch) putFormer(now *Roster, values Change) {
 	f, noted := now.Former(s.From)
 	switch key := FormerPrefix + s.From; {
 	case s.Step == StepFence && s.Former != nil:
 		values[key] = meta.Encode(s.Former)
+		if r := now.Of(s.From); r.Examined && r.Crashed == "" { // the acceptance was for an earlier crash
+			values[CrashedPrefix+s.From] = nil
+		}
 	case noted && s.Step == StepDone && s.Error != "":
 		f.Had, _ = gtid.ParseAnySet(s.Executed) // catchUp has checked it
 		values[key] = meta.Encode(f)

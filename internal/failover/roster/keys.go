@@ -21,6 +21,7 @@ const (
 	DelayPrefix      = "delay/"
 	StartedPrefix    = "started/"
 	UnverifiedPrefix = "unverified/"
+	CrashedPrefix    = "crashed/"
 )
 
 // The keys about the source. Source describes the values.
@@ -57,6 +58,7 @@ var serverKeys = map[string]func(*Record, []byte){
 	ChannelPrefix:    func(r *Record, v []byte) { r.OptionsErr = meta.Decode(v, &r.Options) },
 	DelayPrefix:      func(r *Record, v []byte) { lenient(v, &r.Delay) },
 	UnverifiedPrefix: func(r *Record, v []byte) { lenient(v, &r.Unverified) },
+	CrashedPrefix:    func(r *Record, v []byte) { r.Examined = json.Unmarshal(v, &r.Crashed) == nil },
 	StartedPrefix: func(r *Record, v []byte) {
 		r.startLacks = new(string)
 		if err := meta.Decode(v, r.startLacks); err != nil {

@@ -25,6 +25,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[storedServer](t, formats.Setting, ServerPrefix)
 	formattest.Check[mysqlctl.Chain](t, formats.Setting, ChainKey)
 	formattest.Check[[]string](t, formats.Setting, ChannelPrefix)
+	formattest.Check[string](t, formats.Setting, CrashedPrefix)
 	formattest.Check[bool](t, formats.Setting, FencePrefix)
 	formattest.Check[map[string]bool](t, formats.Setting, EventsKey)
 	formattest.Check[string](t, formats.Setting, StartedPrefix)

@@ -56,6 +56,10 @@ type Record struct {
 	Delay time.Duration
 	// Unverified is why the last copy to the server may be incomplete, or "".
 	Unverified string
+	// Crashed names the tables without transactions that it had at its crash as the source. Examined stays when an
+	// operator has accepted that.
+	Crashed  string
+	Examined bool
 
 	server   mysqlctl.Server
 	managed  bool

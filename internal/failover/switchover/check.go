@@ -277,8 +277,6 @@ func (r *Runner) noteFormer(sw *roster.Switch) {
 	sw.Former = &roster.Former{Doubt: "a switchover has replaced it, and not a crash"}
 	if sw.Failover {
 		sw.Former = new(r.cfg.Former())
-	}
-	if sw.Former.Doubt == "" {
-		sw.Former.File = now.SourceEnd.File
+		sw.Former.File, sw.Former.Pos = now.SourceEnd.File, now.SourceEnd.Pos
 	}
 }

@@ -136,6 +136,7 @@ func (m *machine) exit(late time.Time, cause *gtid.Set) (exited bool) {
 	}
 	m.confirmAlone(cause)
 	m.crash()
+	m.stops = append(m.stops, len(m.files))
 	m.ended = linked
 	return true
 }

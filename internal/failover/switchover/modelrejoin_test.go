@@ -42,7 +42,7 @@ func (w *world) rejoinScenes(ctx context.Context) {
 	w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 	scenes := []func(context.Context, *machine){
 		w.onlyClean, w.unseenCrash, w.afterBypass, w.writtenAfterStart, w.detached, w.reloaded, w.failedRewind,
-		w.powerLoss,
+		w.powerLoss, w.withMyISAM,
 	}
 	for _, point := range rewindPoints {
 		for _, victim := range []string{"server", "leader", "source"} {
@@ -248,4 +248,30 @@ func (w *world) powerLoss(ctx context.Context, old *machine) {
 	err := w.others()[0].parts().Attach(ctx, old.Name)
 	w.expect(err == nil, "an operator's rejoin: %v", err)
 	w.locked(func() { old.variables = "" })
+}
+
+// withMyISAM: the crash may have changed rows without a GTID. After an operator's rejoin, the server is only the
+// last choice.
+func (w *world) withMyISAM(ctx context.Context, old *machine) {
+	w.locked(func() { old.quiet, old.myISAM = true, true })
+	time.Sleep(decideTime)
+	w.locked(old.crash)
+	w.replaced(old, "of a source with MyISAM")
+	w.locked(old.start)
+	w.left(ctx, old, "tables without transactions: d.m")
+	m := w.others()[0].parts()
+	err := m.Attach(ctx, old.Name)
+	w.expect(err == nil, "an operator's rejoin: %v", err)
+	avoided := func() (found health.Findings) {
+		list, _ := m.List(ctx)
+		for _, l := range list {
+			w.expect(l.Obstacle == "" && !l.Inconsistent, "%s is refused: %s", l.Name, l.Obstacle)
+			found = append(found, l.Findings.With(health.Avoid)...)
+		}
+		return found
+	}
+	found := avoided()
+	w.expect(len(found) == 1 && found[0].Server == old.Name, "a failover avoids %+v", found)
+	w.expect(m.Accept(ctx, found) == nil && len(avoided()) == 0, "the doubt outlasts its acceptance")
+	w.locked(func() { old.myISAM = false })
 }

@@ -3,6 +3,8 @@ package switchover
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"kingbus/internal/base/formats"
@@ -126,7 +128,23 @@ func (m *machine) runRewind(sql string) (done bool, columns []string, rows [][]s
 		}
 		return true, nil, nil, nil
 	}
-	var number int
+	var number, pos int
+	_, other := fmt.Sscanf(sql, "SHOW BINLOG EVENTS IN 'binlog.%d' FROM %d LIMIT 500", &number, &pos)
+	switch {
+	case other == nil:
+		last := shown(slices.Contains(m.stops, number-1), "Stop", "Xid")
+		return true, make([]string, 6), [][]string{{"", "", last, "", "", ""}}, nil
+	case sql == "SHOW BINARY LOGS":
+		for i := range len(m.files) + 1 {
+			rows = append(rows, []string{fileName(i)})
+		}
+		return true, []string{"Log_name"}, rows, nil
+	case strings.Contains(sql, " AS unrecovered "):
+		if m.myISAM {
+			rows = [][]string{{"d.m"}}
+		}
+		return true, []string{"unrecovered"}, rows, nil
+	}
 	if _, other := fmt.Sscanf(sql, "SHOW BINLOG EVENTS IN 'binlog.%d' LIMIT 3", &number); other != nil {
 		return false, nil, nil, nil //nolint:nilerr // another statement
 	}

@@ -68,6 +68,10 @@ type machine struct {
 	unaided  gtid.Set // all that it has ever confirmed without kingbus
 	// files has the transactions at the end of each finished binlog file.
 	files []gtid.Set
+	// stops has the indexes of those that end with a normal stop.
+	stops []int
+	// myISAM means that it has a table without transactions.
+	myISAM bool
 	// torn means that a rewind has reversed its rows, and has not set its GTIDs yet.
 	torn bool
 	// variables are assignments for instancetest.Server.Set.

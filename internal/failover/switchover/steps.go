@@ -227,7 +227,7 @@ func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error
 }
 
 func (r *Runner) attachOld(ctx context.Context, sw *roster.Switch, old, source mysqlctl.Server) error {
-	err := r.rejoiner.AttachServer(ctx, old, r.still(sw))
+	err := r.rejoiner.AttachServer(ctx, old, false, r.still(sw))
 	if err != nil {
 		next := "`kingbus server rejoin " + input.Shell(old.Name) + "` tries again"
 		if _, awaited := r.rejoiner.Awaited(old.Name); awaited {
