@@ -39,7 +39,7 @@ func stepText(w roster.Rewind) string {
 	switch w.Step {
 	case roster.RewindFailed:
 		return "FAILED: " + w.Error
-	case roster.RewindReverse, roster.RewindReset:
+	case roster.RewindReverse, roster.RewindReset, roster.RewindCopy:
 		return "at the step " + string(w.Step)
 	}
 	return string(w.Step)
@@ -64,7 +64,8 @@ func serverRewindsCommand(p process) *cobra.Command {
 		Use:   "rewinds [ID]",
 		Short: "List the rewinds, or save the transactions that one has removed as a binlog file",
 		Long: `List the rewinds, or save the transactions that one has removed as a binlog file. Every node has
-them. The cluster keeps the last 100 rewinds, with at most 1 MiB of compressed transactions.`,
+them. The cluster keeps the last 100 rewinds, with at most 1 MiB of compressed transactions.
+Those of an automatic rebuild come from the archive.`,
 		Example: "  kingbus server rewinds\n  kingbus server rewinds 3\n  mysqlbinlog --verbose rewind-3.binlog",
 		Args:    cobra.MaximumNArgs(1),
 	}

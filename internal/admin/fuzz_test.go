@@ -99,8 +99,10 @@ func (c changedServers) PlanRewind(context.Context, string) (roster.Rewind, erro
 func (c changedServers) Rewind(context.Context, string, gtid.Set) (roster.Rewind, error) {
 	return roster.Rewind{}, c.add()
 }
-func (c changedServers) Rewinds() []roster.Rewind     { return nil }
-func (c changedServers) Saved(uint64) ([]byte, error) { return nil, roster.ErrNoRewind }
+func (c changedServers) Rewinds() []roster.Rewind { return nil }
+func (changedServers) WriteRemoved(context.Context, uint64, io.Writer) error {
+	return roster.ErrNoRewind
+}
 func (c changedServers) DryRun(context.Context, roster.Switch) (roster.Switch, error) {
 	return roster.Switch{}, c.add()
 }

@@ -17,7 +17,7 @@ type Rewinds interface {
 	PlanRewind(ctx context.Context, name string) (roster.Rewind, error)
 	Rewind(ctx context.Context, name string, lose gtid.Set) (roster.Rewind, error)
 	Rewinds() []roster.Rewind
-	Saved(id uint64) ([]byte, error)
+	WriteRemoved(ctx context.Context, id uint64, to io.Writer) error
 }
 
 func (s *Server) rewindServer(
@@ -48,11 +48,7 @@ func (s *Server) rewinds(*http.Request) ([]roster.Rewind, error) {
 func (s *Server) rewoundFile(r *http.Request) (download, error) {
 	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64) // no rewind has the number 0
 	return download{fmt.Sprintf("rewind-%d.binlog", id), func(out io.Writer) error {
-		file, err := s.cfg.Servers.Saved(id)
-		if err == nil {
-			_, err = out.Write(file)
-		}
-		return err
+		return s.cfg.Servers.WriteRemoved(r.Context(), id, out)
 	}}, nil
 }
 

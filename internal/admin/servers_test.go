@@ -27,7 +27,7 @@ func newServers() Servers {
 		*fleet.Fleet
 		*rejoin.Rejoiner
 		*switchover.Commands
-	}{f.Store, f, rejoin.NewRejoiner(f, nil), switchover.NewCommands(f)}
+	}{f.Store, f, rejoin.NewRejoiner(f, nil, nil), switchover.NewCommands(f)}
 }
 
 // idleStream is a stream with settings and without a binlog.

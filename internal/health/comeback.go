@@ -16,3 +16,17 @@ func MariaRewind() Finding {
 }
 
 func mariaRewind(c *Case) Findings { return when(c.Rewinds && c.Managed && c.MariaDB(), MariaRewind()) }
+
+const unseenRewindID = "unseen_rewind"
+
+// UnseenRewind returns the finding that an operator must accept before kingbus rewinds a source that has vanished.
+func UnseenRewind() Finding {
+	return Finding{
+		ID: unseenRewindID, Acceptable: true, Detail: "unseen crash",
+		Text: "an automatic rewind after a power loss, a freeze or a cut network can remove confirmed commits of " +
+			"clients that connect directly, because a shutdown that is killed leaves no sign",
+		Next: "kingbus leaves such a server to an operator until this is accepted",
+	}
+}
+
+func unseenRewind(c *Case) Findings { return when(c.Rewinds && c.Managed, UnseenRewind()) }

@@ -55,7 +55,7 @@ func (c Cluster) View(ctx context.Context) (prepare.View, error) {
 		variables, err = api.OpListVariables.Call(ctx, c.Client)
 	}
 	for _, v := range variables {
-		view.Rewinds = view.Rewinds || v.Setting == "rejoin" && v.Value == variable.RejoinRewind
+		view.Rewinds = view.Rewinds || v.Setting == "rejoin" && variable.Rewinds(v.Value)
 		// Either the leader's report or this node's setting may be old. Both must say off, because a source
 		// that keeps semi-sync without kingbus blocks its commits.
 		if v.Setting == "semi-sync" && v.Set && v.Value == "ON" && view.SemiSync.Mode == acking.ModeOff {

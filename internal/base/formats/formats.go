@@ -103,11 +103,14 @@ func settings() []Record {
 		{Setting, "shut-out", 8, nil, "the accounts of applications that each managed server lacks or has locked"},
 		{Setting, "switch-terms", 7, nil, "what a failover overrules, and whether its server was stopped"},
 		{
-			Setting, "former/", Rewind, map[string]uint16{"pos": Healing},
+			Setting, "former/", Rewind, map[string]uint16{"pos": Healing, "doubts": Healing, "fenced": Healing},
 			"how a replaced source has ended, until it is a replica, by name",
 		},
 		{Setting, "crashed/", 8, nil, "the tables without transactions of a former source that has crashed, by name"},
-		{Setting, "rewind/", Rewind, nil, "the plan and the step of a rewind, by its number"},
+		{
+			Setting, "rewind/", Rewind, map[string]uint16{"unseen": Healing, "archived": Healing, "copies": Healing},
+			"the plan and the step of a rewind or an automatic rebuild, by its number",
+		},
 		{Setting, RewindFilePrefix, Rewind, nil, "the transactions of a rewind, as a binlog file in gzip"},
 		{Setting, "rewound", Rewind, nil, "the GTIDs that rewinds have removed"},
 		{Setting, UnsyncedKey, SkippedSyncs, nil, "the servers that skip syncs, or have restarted meanwhile"},
@@ -193,6 +196,7 @@ func objects() []Record {
 			"the manifest of a binlog file, beside its contents",
 		},
 		{Object, "parts/", 5, nil, "a part of a binlog file that is not archived as a whole yet"},
+		{Object, "errant/", Healing, nil, "errant transactions that kingbus has removed from a server by itself"},
 		{Object, "settings/", 5, nil, "the settings of the cluster"},
 		{
 			Object, "state/", 6,

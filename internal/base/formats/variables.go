@@ -13,6 +13,8 @@ type Variable struct {
 	// IgnoredBy names the releases that write the format Since, but lack the variable. Such a
 	// variable can be set while they run, so it must be safe for a node to ignore it.
 	IgnoredBy string
+	// Later are the values that came after Since, with their formats.
+	Later map[string]uint16
 }
 
 // Variables returns the declarations of all variables.
@@ -41,7 +43,7 @@ func Variables() []Variable {
 		{Name: "kingbus_archive_retain_yearly", Since: LongTerm},
 		{Name: "kingbus_backup_overdue", Since: 8},
 		{Name: "kingbus_failover_accept_loss", Since: 5, IgnoredBy: "0.3.0"},
-		{Name: "kingbus_rejoin", Since: 7},
+		{Name: "kingbus_rejoin", Since: 7, Later: map[string]uint16{"rebuild": Healing}},
 		{Name: "kingbus_primary_networks", Since: 8},
 	}
 }

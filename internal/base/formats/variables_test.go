@@ -33,7 +33,7 @@ func TestVariables(t *testing.T) {
 	for _, v := range formats.Variables() {
 		switch {
 		case slices.Contains(released[v.Since], v.Name):
-		case v == formats.Variable{Name: "kingbus_failover_accept_loss", Since: 5, IgnoredBy: "0.3.0"}: // of 0.4.0
+		case v.Name == "kingbus_failover_accept_loss" && v.Since == 5 && v.IgnoredBy == "0.3.0": // of 0.4.0
 		case v.Since < lastReleased || v.Since > formats.Newest:
 			t.Errorf("the new variable %s needs a format from %d to %d", v.Name, lastReleased, formats.Newest)
 		case v.Since == lastReleased && v.IgnoredBy == "":

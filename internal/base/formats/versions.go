@@ -62,6 +62,6 @@ func Versions() []Version {
 		{6, "`history` in entries of kind 3; `older` in the state"},
 		{7, "`skipped` in a `history`. Every leader knows rewinds, " +
 			"the steering of failovers, and backups"},
-		{8, "nothing. Every node knows the settings that are marked with 8"},
+		{8, "nothing. Every node knows the settings that are marked with 8, and `rejoin=rebuild`"},
 	}
 }

@@ -53,7 +53,7 @@ func (m *Monitor) searchMarks(ctx context.Context, clean []string) []string {
 
 func emergencyDoubt(f verdict.Facts, _ roster.Guarantee) string {
 	if f.Emergency {
-		return "it has confirmed commits in an emergency"
+		return roster.InEmergency
 	}
 	return ""
 }

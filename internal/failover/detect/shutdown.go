@@ -49,9 +49,15 @@ func (m *Monitor) noteDrained(ctx context.Context) {
 	}
 }
 
-// shutdownDoubt counts each end as a shutdown, unless a node has seen the crash.
 func shutdownDoubt(f verdict.Facts, _ roster.Guarantee) string {
-	if f.Ending != verdict.EndCrash {
+	if f.Ending == verdict.EndShutdown || f.Ending == verdict.EndRead {
+		return "it was stopped normally"
+	}
+	return ""
+}
+
+func unseenDoubt(f verdict.Facts, _ roster.Guarantee) string {
+	if f.Ending == verdict.EndUnknown {
 		return "no node has seen it crash"
 	}
 	return ""

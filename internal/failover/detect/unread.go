@@ -1,7 +1,6 @@
 package detect
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -19,7 +18,7 @@ import (
 // cause is a reason why the source may have confirmed commits that kingbus has not read. Each cause lasts until
 // kingbus has caught up with the source. If the source is lost before that, kingbus does not rewind it by itself.
 type cause struct {
-	name string
+	code string
 	// doubt returns the cause in words, or "" if it does not hold.
 	doubt func(verdict.Facts, roster.Guarantee) string
 	// settles reports whether the settings have a record of the cause, and catching up would end it. It is nil if the
@@ -41,11 +40,13 @@ type review struct {
 
 // causes has all causes, in the order in which an operator hears of them.
 var causes = []cause{
-	{name: "shutdown", doubt: shutdownDoubt, settles: runsAgain, end: endShutdown, retry: time.Second},
+	{code: roster.DoubtShutdown, doubt: shutdownDoubt, settles: runsAgain, end: endShutdown, retry: time.Second},
 	// Its record is a file, so each node settles its own: see resumeWatch.
-	{name: "unwatched stop", doubt: unwatchedDoubt},
-	{name: "emergency", doubt: emergencyDoubt, settles: waitsAgain, end: endEmergency, retry: time.Second},
-	{name: "semi-sync bypass", doubt: bypassDoubt, settles: strictAgain, end: endBypass, retry: watchdogRetry},
+	{code: roster.DoubtUnwatched, doubt: unwatchedDoubt},
+	{code: roster.DoubtEmergency, doubt: emergencyDoubt, settles: waitsAgain, end: endEmergency, retry: time.Second},
+	{code: roster.DoubtBypass, doubt: bypassDoubt, settles: strictAgain, end: endBypass, retry: watchdogRetry},
+	// It has no record, and ends with the next link.
+	{code: roster.DoubtUnseen, doubt: unseenDoubt},
 }
 
 // Former returns how the source has ended, as far as the nodes have seen that. They forget it with the next link.
@@ -55,7 +56,7 @@ func (m *Monitor) Former() roster.Former {
 	facts := m.Facts()
 	f := roster.Former{Vanished: facts.Ending == verdict.EndUnknown}
 	for _, c := range causes {
-		f.Doubt = cmp.Or(f.Doubt, c.doubt(facts, stored))
+		f.AddDoubt(c.code, c.doubt(facts, stored))
 	}
 	return f
 }
@@ -71,16 +72,16 @@ func (m *Monitor) settleCauses(ctx context.Context) {
 		for _, c := range causes {
 			r := review{m: m, seen: m.fleet.Now(), link: m.fleet.Host.Link()}
 			r.source, _ = m.fleet.LastSource()
-			if c.settles == nil || time.Now().Before(failed[c.name].until) {
+			if c.settles == nil || time.Now().Before(failed[c.code].until) {
 				continue
 			}
 			if err := c.settle(ctx, r); err == nil {
-				delete(failed, c.name)
+				delete(failed, c.code)
 			} else {
-				m.cfg.Log.Debug("cannot catch up with the source", "server", r.source.Name, "after", c.name, "error",
+				m.cfg.Log.Debug("cannot catch up with the source", "server", r.source.Name, "after", c.code, "error",
 					err)
-				pause := min(2*failed[c.name].pause+time.Second, c.retry)
-				failed[c.name] = backoff{pause, time.Now().Add(pause)}
+				pause := min(2*failed[c.code].pause+time.Second, c.retry)
+				failed[c.code] = backoff{pause, time.Now().Add(pause)}
 			}
 		}
 	}

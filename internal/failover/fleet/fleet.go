@@ -140,7 +140,7 @@ func (f *Fleet) Strict() bool {
 // Rejoins reports whether the leader makes a former source a replica by itself.
 func (f *Fleet) Rejoins() bool {
 	v := f.Host.Variables()
-	return (v.Rejoin == variable.RejoinClean || v.Rejoin == variable.RejoinRewind) &&
+	return (v.Rejoin == variable.RejoinClean || variable.Rewinds(v.Rejoin)) &&
 		v.Failover != variable.FailoverFollow
 }
 

@@ -49,7 +49,7 @@ func (f *Fleet) LastState(s mysqlctl.Server) instance.State {
 func (f *Fleet) caseOf(l *Listed) health.Case {
 	link, now := f.Host.Link(), f.Stream.Status()
 	c := health.Case{State: l.state, Name: l.Name, Managing: true, Pinned: link.Pinned, Accepted: f.Store.Accepted()}
-	c.Rewinds = f.Host.Variables().Rejoin == variable.RejoinRewind
+	c.Rewinds = variable.Rewinds(f.Host.Variables().Rejoin)
 	c.Own = link.Users
 	c.Standing = health.Standing{
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,

@@ -95,3 +95,40 @@ func (c Conn) refuseWrites(ctx context.Context) error {
 	}
 	return c.disconnectFrom(ctx, older, gone)
 }
+
+// Cloning reports whether a CLONE runs at the server now. Unlike Copying, it is false after a failure.
+func (c Conn) Cloning(ctx context.Context) (bool, error) {
+	ids, err := instance.Column(ctx, c,
+		"SELECT id AS cloning FROM information_schema.processlist WHERE info LIKE 'CLONE INSTANCE%'")
+	return len(ids) > 0, err
+}
+
+// Object is something that CLONE replaces.
+type Object struct {
+	// Name begins with the kind, as in "table shop.orders".
+	Name string
+	// Engine is that of a table, or "".
+	Engine string
+}
+
+// Objects returns the databases, tables, stored programs and accounts of a MySQL. The account needs SELECT on
+// everything. Triggers are missing, because only TRIGGER shows them.
+func (c Conn) Objects(ctx context.Context) (all []Object, _ error) {
+	for _, from := range []string{
+		"'database ', schema_name), '' AS object FROM information_schema.schemata",
+		"'table ', table_schema, '.', table_name), IFNULL(engine, '') AS object FROM information_schema.tables " +
+			"WHERE table_schema NOT IN " + instance.SystemSchemas,
+		"'routine ', routine_schema, '.', routine_name), '' AS object FROM information_schema.routines",
+		"'event ', event_schema, '.', event_name), '' AS object FROM information_schema.events",
+		"'account ', user, '@', host), '' AS object FROM mysql.user",
+	} {
+		rows, err := c.rows(ctx, 2, "SELECT CONCAT("+from)
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range rows {
+			all = append(all, Object{string(row[0]), string(row[1])})
+		}
+	}
+	return all, nil
+}

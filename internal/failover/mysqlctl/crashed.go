@@ -105,36 +105,6 @@ func (c Conn) NonTransactional(ctx context.Context) ([]string, error) {
 		"AND table_schema NOT IN "+instance.SystemSchemas+" ORDER BY 1 LIMIT 100")
 }
 
-// RepeatsSession reports whether a binlog file has two transactions of one session. Its client then got a
-// confirmation for the first one. Compressed transactions, and MariaDB before 11.5, do not show their session.
-func RepeatsSession(file []byte) bool {
-	var checksum binlog.Checksum
-	seen := map[uint32]bool{}
-	for b := file[min(len(file), binlog.MagicSize):]; len(b) > 0; {
-		h, err := binlog.ParseHeader(b)
-		if err != nil || int(h.Length) > len(b) || h.Length < binlog.HeaderSize {
-			return false // a rewind refuses such a file
-		}
-		var session uint32
-		switch event := b[:h.Length]; h.Type {
-		case binlog.TypeFormatDescription:
-			format, _ := binlog.ParseFormatDescription(event) // as above
-			checksum = format.Checksum
-		case binlog.TypeMariaGTID:
-			session = binlog.MariaConnection(event, checksum)
-		case binlog.TypeQuery:
-			if q, err := binlog.ParseQuery(event, checksum); err == nil && string(q.Text) == "BEGIN" {
-				session = q.Thread
-			}
-		}
-		if session != 0 && seen[session] {
-			return true
-		}
-		seen[session], b = true, b[h.Length:]
-	}
-	return false
-}
-
 // UseGTID makes the source log a transaction that changes nothing. A server that has become read-only would log it,
 // too, so UseGTID asks first.
 func (c Conn) UseGTID(ctx context.Context) error {

@@ -19,6 +19,8 @@ type Reversal struct {
 	Session, Transaction []string
 	Rows                 uint64
 	Packet               int
+	// Scanned is that of RewindPlan.
+	Scanned uint64
 }
 
 // Inverter computes a Reversal. It may read from the server.
@@ -69,13 +71,13 @@ func (c Conn) PlanRewind(
 	}
 	if limit, _ := strconv.Atoi(st.Variables["max_allowed_packet"]); limit < reversal.Packet {
 		return plan, &RewindRefusal{
-			"a row is too large for its max_allowed_packet",
-			fmt.Sprintf("SET GLOBAL max_allowed_packet = %d", (reversal.Packet>>20+1)<<20),
+			Why: "a row is too large for its max_allowed_packet",
+			Fix: fmt.Sprintf("SET GLOBAL max_allowed_packet = %d", (reversal.Packet>>20+1)<<20), Rebuildable: true,
 		}
 	}
 	plan = RewindPlan{
 		Errant: errant, Keep: st.Executed.Subtract(errant), Marker: newMarker(st).String(), Rows: reversal.Rows,
-		File: files[len(files)-1],
+		File: files[len(files)-1], Scanned: reversal.Scanned,
 	}
 	if c.MariaDB() {
 		return c.planMaria(ctx, plan, st, binlog.Position{File: files[0], Pos: uint64(places[0][0].Start)})
@@ -90,8 +92,8 @@ func rewindObstacle(st instance.State) error {
 	switch missing := strings.Join(st.MissingForRewind(), ", "); {
 	case missing != "":
 		return &RewindRefusal{
-			"the account " + st.Account + " lacks " + missing,
-			strings.Join(st.Unlogged("GRANT "+missing+" ON *.* TO "+st.Account), "; "),
+			Why: "the account " + st.Account + " lacks " + missing,
+			Fix: strings.Join(st.Unlogged("GRANT "+missing+" ON *.* TO "+st.Account), "; "),
 		}
 	case st.Filter != "":
 		return &RewindRefusal{Why: fmt.Sprintf("its binlog may lack changes, because it has %s", st.Filter)}
@@ -99,17 +101,17 @@ func rewindObstacle(st instance.State) error {
 		return &RewindRefusal{Why: "its binlog lacks what it has replicated, so later changes are unknown"}
 	case len(st.Others) > 0 || st.Channel.Delay() > 0 || len(st.Channel.Filters()) > 0:
 		return &RewindRefusal{
-			"it has a delayed, filtered or named replication channel, which a rewind would have to remove",
-			"note the settings of its channels, and remove the channels with RESET REPLICA ALL",
+			Why: "it has a delayed, filtered or named replication channel, which a rewind would have to remove",
+			Fix: "note the settings of its channels, and remove the channels with RESET REPLICA ALL",
 		}
 	case !st.MariaDB():
 	case v["slave_exec_mode"] != "STRICT" || v["slave_run_triggers_for_rbr"] != "NO":
 		return &RewindRefusal{
-			"it would ignore conflicts or fire triggers",
-			"SET GLOBAL slave_exec_mode = STRICT, slave_run_triggers_for_rbr = NO",
+			Why: "it would ignore conflicts or fire triggers",
+			Fix: "SET GLOBAL slave_exec_mode = STRICT, slave_run_triggers_for_rbr = NO",
 		}
 	case v["read_only"] == "NO_LOCK_NO_ADMIN":
-		return &RewindRefusal{"it has read_only = NO_LOCK_NO_ADMIN", "SET GLOBAL read_only = ON"}
+		return &RewindRefusal{Why: "it has read_only = NO_LOCK_NO_ADMIN", Fix: "SET GLOBAL read_only = ON"}
 	}
 	return nil
 }

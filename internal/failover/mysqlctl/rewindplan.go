@@ -21,6 +21,8 @@ type RewindPlan struct {
 	Resume string `json:"resume,omitempty"`
 	// ReadOnlySessions says that a MySQL had transaction_read_only before the rewind, and so keeps it.
 	ReadOnlySessions bool `json:"read_only_sessions,omitempty"`
+	// Scanned is the size in bytes of the tables without a key, which the rewind reads twice. It is not stored.
+	Scanned uint64 `json:"-"`
 }
 
 // RewindRefusal says why a server cannot be rewound. Another attempt would not help. The text has no row data.
@@ -28,6 +30,8 @@ type RewindRefusal struct {
 	Why string
 	// Fix is what would allow a rewind, or "" if the server needs a rebuild.
 	Fix string
+	// Rebuildable means that the obstacle is a cascade or the size, and says nothing against the server.
+	Rebuildable bool
 }
 
 func (r *RewindRefusal) Error() string { return r.Why }

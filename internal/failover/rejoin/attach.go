@@ -18,10 +18,11 @@ import (
 type Rejoiner struct {
 	fleet    *fleet.Fleet
 	rewinder Rewinder
+	archive  Archive
 }
 
 // NewRejoiner returns a Rejoiner.
-func NewRejoiner(f *fleet.Fleet, r Rewinder) *Rejoiner { return &Rejoiner{f, r} }
+func NewRejoiner(f *fleet.Fleet, r Rewinder, a Archive) *Rejoiner { return &Rejoiner{f, r, a} }
 
 // Attach makes a managed server a replica of kingbus, for example the old source. It catches up
 // first, because this node may not know the present source yet.
@@ -78,10 +79,15 @@ func (j *Rejoiner) attach(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	if err := j.AttachServer(ctx, s, true, j.mayChange(name)); err != nil || seen.Values[roster.FormerPrefix+name] == nil {
+	if err := j.AttachServer(ctx, s, true, j.mayChange(name)); err != nil {
 		return err
 	}
-	return j.fleet.Store.Replace(ctx, seen, roster.FormerPrefix+name, nil)
+	if _, former := j.fleet.Now().Former(name); !former {
+		return nil
+	}
+	// The fence may have changed the record. A newer one would come from a newer switch.
+	sameSwitch := func(now *roster.Roster) bool { return now.Same(seen, roster.SwitchKey) }
+	return j.fleet.Store.PutIf(ctx, roster.FormerPrefix+name, nil, sameSwitch)
 }
 
 // ErrRejoining is returned while the leader makes a server a replica by itself.
@@ -129,7 +135,7 @@ func (j *Rejoiner) AttachServer(
 		if err := channel.rehearse(ctx, server.Name); err != nil {
 			return err
 		}
-		st, err := shutReplica(ctx, c, allowed, binlog)
+		st, err := j.shutReplica(ctx, c, server, allowed)
 		if err != nil {
 			return err
 		}

@@ -99,10 +99,16 @@ func (a *Automatic) takeBackOnce(ctx context.Context, name string, failures int)
 	case !awaited || err != nil || now.Of(name).Unfenced, !rewinds && sw != nil && !sw.Ended():
 		a.pause(ctx, now, leftEvery) // a later fence would end the sessions of a rewind
 		return 0
+	case rewinds && w.Step == roster.RewindCopy:
+		err = a.copyStep(ctx, s, w, last)
 	case rewinds:
 		err = a.rejoiner.rewindStep(ctx, s, w, last)
 	default:
 		err = a.rejoin(ctx, s, now, last)
+	}
+	if errors.Is(err, errCopying) {
+		notify.Pause(ctx, time.Second)
+		return 0
 	}
 	if err == nil {
 		a.pause(ctx, now, leftEvery)

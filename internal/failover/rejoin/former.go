@@ -3,13 +3,14 @@ package rejoin
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
@@ -113,13 +114,15 @@ const mayBeConfirmed = "clients may have got a confirmation for its errant trans
 
 // mayRewind returns a *leftError unless the settings and the end of a former source allow an automatic rewind.
 func (a *Automatic) mayRewind(s mysqlctl.Server, f roster.Former) error {
-	switch exception := health.MariaRewind(); {
+	switch exception, unseen := health.MariaRewind(), health.UnseenRewind(); {
 	case f.Rewound:
 		return &leftError{"it has got errant transactions after its rewind", true}
-	case a.fleet.Host.Variables().Rejoin != variable.RejoinRewind:
+	case !variable.Rewinds(a.fleet.Host.Variables().Rejoin):
 		return &leftError{"it has errant transactions, and the setting rejoin is clean", false}
-	case f.Doubt != "":
+	case f.Doubt != "" && !f.OnlyUnseen():
 		return &leftError{mayBeConfirmed + f.Doubt, true}
+	case f.OnlyUnseen() && !a.fleet.Store.Accepted().Covers(unseen):
+		return &leftError{mayBeConfirmed + f.Doubt + ". `" + unseen.AcceptCommand() + "` accepts that", false}
 	case s.Maria() && !a.fleet.Store.Accepted().Covers(exception):
 		return &leftError{mayBeConfirmed + "MariaDB can confirm a commit that waits. `" + exception.AcceptCommand() +
 			"` accepts that", false}
@@ -127,40 +130,48 @@ func (a *Automatic) mayRewind(s mysqlctl.Server, f roster.Former) error {
 	return nil
 }
 
-// rewindByItself begins a rewind if no client has got a confirmation for the errant transactions.
+// rewindByItself begins a rewind or a rebuild if no client has got a confirmation for the errant transactions.
 func (a *Automatic) rewindByItself(ctx context.Context, s mysqlctl.Server, f roster.Former, errant gtid.Set) error {
-	if err := a.mayRewind(s, f); err != nil {
+	err := a.mayRewind(s, f)
+	if err == nil {
+		err = a.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return checkEnding(ctx, c, f, errant) })
+	}
+	if err == nil && f.Left == "" { // later, an operator may be connected
+		_, err = a.rejoiner.quiet(ctx, s, a.rejoiner.mayChange(s.Name))
+	}
+	if err != nil {
 		return err
 	}
-	var last gtid.Set
-	err := a.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
-		last, err = c.LoggedIn(ctx, f.File)
+	contents, err := a.examine(ctx, s, errant)
+	if err != nil {
 		return err
-	})
-	switch {
-	case wire.IsCode(err, erCommandFailed):
-		return &leftError{mayBeConfirmed + "its binlog does not show a restart after the file " + f.File, true}
-	case err != nil:
-		return err
-	case !last.ContainsSet(errant):
-		return &leftError{mayBeConfirmed + "it may have written some after its restart: " +
-			errant.Subtract(last).Line(), true}
-	case f.Left == "": // later, an operator may be connected
-		if _, err := a.rejoiner.quiet(ctx, s, a.rejoiner.mayChange(s.Name)); err != nil {
-			return err
-		}
+	}
+	if contents.RepeatsSession {
+		return &leftError{mayBeConfirmed + "one session has committed several of them", true}
 	}
 	d, err := a.rejoiner.draftRewind(ctx, s)
-	switch {
-	case err != nil:
-	case !d.Plan.Errant.Equal(errant):
-		return roster.ErrChanged
-	case mysqlctl.RepeatsSession(d.file):
-		return &leftError{mayBeConfirmed + "one session has committed several of them", true}
-	default:
-		d.Automatic = true
-		err = a.rejoiner.beginRewind(ctx, s, &d)
+	d.Automatic, d.Unseen, d.Bytes, d.former = true, f.OnlyUnseen(), contents.Size, f
+	if err = a.preferCopy(ctx, s, &d, contents, err); err != nil {
+		return leaveRefused(err)
 	}
+	if !d.Plan.Errant.Equal(errant) {
+		return roster.ErrChanged
+	}
+	if d.Unseen || d.Step == roster.RewindCopy {
+		if err := a.archiveReady(); err != nil {
+			return err
+		}
+		d.Archived, err = a.rejoiner.archive.Save(ctx,
+			func(w io.Writer) error { return a.copyErrant(ctx, s, errant, w) })
+		if err != nil {
+			return fmt.Errorf("save its errant transactions in the archive: %w", err)
+		}
+	}
+	return leaveRefused(a.rejoiner.beginRewind(ctx, s, &d))
+}
+
+// leaveRefused returns the *leftError for a refused rewind. It returns other errors as they are.
+func leaveRefused(err error) error {
 	var refusal *mysqlctl.RewindRefusal
 	switch {
 	case !errors.As(err, &refusal):
@@ -170,6 +181,3 @@ func (a *Automatic) rewindByItself(ctx context.Context, s mysqlctl.Server, f ros
 	}
 	return &leftError{"it needs a rebuild: " + refusal.Why, true}
 }
-
-// erCommandFailed is the error of SHOW BINLOG EVENTS for a missing file (ER_ERROR_WHEN_EXECUTING_COMMAND).
-const erCommandFailed = 1220

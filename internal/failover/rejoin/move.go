@@ -77,11 +77,11 @@ func (m *move) how(ctx context.Context, name string) (from mysqlctl.Replication,
 }
 
 // shutReplica makes a server read-only, unless it is the source. It returns the state with all its commits.
-func shutReplica(
-	ctx context.Context, c mysqlctl.Conn, allowed func(context.Context) error, binlog fleet.Stream,
+func (j *Rejoiner) shutReplica(
+	ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, allowed func(context.Context) error,
 ) (instance.State, error) {
-	source := func() string { return mysqlctl.UUIDOf(binlog.Status().Source) }
-	st, err := c.Shut(ctx, fleet.NotSource(allowed, source)) // from here on, no client may write to the server
+	source := func() string { return mysqlctl.UUIDOf(j.fleet.Stream.Status().Source) }
+	st, err := Fence(ctx, j.fleet, c, s, fleet.NotSource(allowed, source)) // from here on, no client may write
 	if err == nil {
 		err = allowed(ctx)
 	}

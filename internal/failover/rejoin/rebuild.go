@@ -51,7 +51,7 @@ const erCloneRunning = 3634
 // get lost: those that kingbus never received. If the server has others, too, Rebuild changes
 // nothing.
 func (j *Rejoiner) Rebuild(ctx context.Context, name string, lose gtid.Set) (Rebuild, error) {
-	p, err := j.planCopy(ctx, name, &lose)
+	p, err := j.planCopy(ctx, name, &lose, 0)
 	if err != nil {
 		return Rebuild{}, err
 	}
@@ -61,6 +61,15 @@ func (j *Rejoiner) Rebuild(ctx context.Context, name string, lose gtid.Set) (Reb
 	if err := j.fleet.Store.TakeOver(ctx, p.to); err != nil {
 		return Rebuild{}, err
 	}
+	return j.startCopy(ctx, p, func(ctx context.Context) error {
+		_, err := j.fleet.IdleReplica(ctx, name)
+		return err
+	})
+}
+
+// startCopy starts the copy of a plan, or finds that it is running.
+func (j *Rejoiner) startCopy(ctx context.Context, p copyPlan, allowed func(context.Context) error) (Rebuild, error) {
+	name := p.to.Name
 	if p.unverified != nil || !p.copying { // a copy that runs may have another donor
 		if err := j.fleet.Store.Put(ctx, roster.UnverifiedPrefix+name, p.unverified); err != nil {
 			return Rebuild{}, err
@@ -78,11 +87,7 @@ func (j *Rejoiner) Rebuild(ctx context.Context, name string, lose gtid.Set) (Reb
 	r, s, donor := p.Rebuild, p.to, p.donor
 	limit, cancel := context.WithTimeout(ctx, cloneTime)
 	defer cancel()
-	allowed := func(ctx context.Context) error {
-		_, err := j.fleet.IdleReplica(ctx, name)
-		return err
-	}
-	err = j.fleet.Dial.On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor, allowed) })
+	err := j.fleet.Dial.On(limit, s, func(c mysqlctl.Conn) error { return c.CloneFrom(limit, donor, allowed) })
 	switch {
 	case wire.IsCode(err, wire.ErRestartRefused):
 		r.Down = true
@@ -99,7 +104,7 @@ func (j *Rejoiner) Rebuild(ctx context.Context, name string, lose gtid.Set) (Reb
 
 // PlanRebuild returns the donor and the warnings of a rebuild, or why it would be refused. It changes nothing.
 func (j *Rejoiner) PlanRebuild(ctx context.Context, name string) (Rebuild, error) {
-	p, err := j.planCopy(ctx, name, nil)
+	p, err := j.planCopy(ctx, name, nil, 0)
 	p.Done = false // the server needs no copy, but may not be a replica yet
 	return p.Rebuild, err
 }
@@ -109,13 +114,17 @@ type copyPlan struct {
 	Rebuild
 	to, donor mysqlctl.Server
 	copying   bool
-	copied    gtid.Set // the transactions of the donor
+	// state is that of the server which gets the copy.
+	state         instance.State
+	donorFindings health.Findings
+	copied        gtid.Set // the transactions of the donor
 	// unverified is the value for roster.UnverifiedPrefix, or nil.
 	unverified json.RawMessage
 }
 
-// planCopy finds all obstacles of a rebuild. lose may be nil if the server is not changed.
-func (j *Rejoiner) planCopy(ctx context.Context, name string, lose *gtid.Set) (p copyPlan, err error) {
+// planCopy finds all obstacles of a rebuild. lose may be nil if the server is not changed. own is the ID of
+// the rewind for which the leader asks, or 0.
+func (j *Rejoiner) planCopy(ctx context.Context, name string, lose *gtid.Set, own uint64) (p copyPlan, err error) {
 	if err := j.fleet.Stream.CatchUp(ctx); err != nil {
 		return p, err
 	}
@@ -127,7 +136,7 @@ func (j *Rejoiner) planCopy(ctx context.Context, name string, lose *gtid.Set) (p
 		return p, err
 	}
 	rewind, barred := j.fleet.Now().Unfinished(p.to)
-	if barred && rewind.Error == "" {
+	if barred && rewind.Error == "" && rewind.ID != own {
 		return p, fmt.Errorf("%s: %w", name, rewind.Bar(p.to))
 	}
 	r, done := j.fleet.Asking(fleet.CheckTime)
@@ -161,6 +170,7 @@ func (j *Rejoiner) planCopy(ctx context.Context, name string, lose *gtid.Set) (p
 	}
 	donor, err := r.Donor(ctx, to, servers)
 	p.donor, p.From, p.copied = donor.Login(), donor.Name, donor.Read().Executed
+	p.state, p.donorFindings = to.Read(), donor.Findings
 	var doubts []string
 	for _, f := range donor.Findings.With(health.Doubt) {
 		doubts, p.Warnings = append(doubts, f.Text), append(p.Warnings, donor.Name+": "+f.Line())

@@ -1,10 +1,12 @@
 package rejoin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kingbus/internal/base/formats"
@@ -41,6 +43,8 @@ type draft struct {
 	saved json.RawMessage
 	// previous is the last rewind of the server before it was read.
 	previous uint64
+	// former is the record by which the leader has decided, if the rewind is automatic.
+	former roster.Former
 }
 
 // PlanRewind returns what a rewind would remove, or why it would be refused. It changes nothing. The result has no
@@ -77,6 +81,9 @@ func (j *Rejoiner) Rewind(ctx context.Context, name string, lose gtid.Set) (rost
 	d, err := j.askRewind(ctx, s, lose)
 	if w, unfinished := j.fleet.Now().Unfinished(s); unfinished && err != nil {
 		err = nil
+		if w.Error != "" && w.Step == roster.RewindCopy {
+			return roster.Rewind{}, fmt.Errorf("%s: %w", name, w.Bar(s))
+		}
 		if w.Error != "" {
 			err = j.fleet.Store.MoveRewind(ctx, w, w.Step, "")
 		}
@@ -134,7 +141,7 @@ func (j *Rejoiner) quiet(
 		return st, err
 	}
 	err = j.fleet.Change(ctx, j.fleet.Dial, s, func(c mysqlctl.Conn) (err error) {
-		st, err = shutReplica(ctx, c, allowed, j.fleet.Stream)
+		st, err = j.shutReplica(ctx, c, s, allowed)
 		return err
 	})
 	return st, err
@@ -196,11 +203,12 @@ func explainRefusal(s mysqlctl.Server, err error) error {
 
 // beginRewind stores a rewind. From then on, the server is barred.
 func (j *Rejoiner) beginRewind(ctx context.Context, s mysqlctl.Server, d *draft) error {
-	d.Step, d.Started = roster.RewindReverse, time.Now().UTC().Truncate(time.Second)
+	d.Step, d.Started = cmp.Or(d.Step, roster.RewindReverse), time.Now().UTC().Truncate(time.Second)
 	return j.fleet.Store.Update(ctx, func(now *roster.Roster) (roster.Change, error) {
 		sw, err := now.Switch()
 		other, unfinished := now.Unfinished(s)
-		_, awaited := now.Former(s.Name)
+		f, awaited := now.Former(s.Name)
+		awaited = awaited && slices.Equal(f.Doubts, d.former.Doubts)
 		st := j.fleet.Stream.Status()
 		switch {
 		case err != nil:

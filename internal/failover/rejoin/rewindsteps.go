@@ -18,12 +18,7 @@ import (
 // rewindStep carries out the next step of a rewind, and stores the result. After an error, the step is repeated. With
 // last, it gives up instead. ctx must end with the leadership.
 func (j *Rejoiner) rewindStep(ctx context.Context, s mysqlctl.Server, w roster.RewindRecord, last bool) error {
-	allowed := func(inner context.Context) error {
-		if err := j.fleet.Stream.CatchUp(inner); err != nil { // a replaced leader learns that here
-			return err
-		}
-		return cmp.Or(ctx.Err(), w.Current(j.fleet.Now()))
-	}
+	allowed := j.stillAt(ctx, w)
 	err := j.changeRewound(ctx, s, w, allowed)
 	var refusal *mysqlctl.RewindRefusal
 	switch refused := errors.As(err, &refusal); {
@@ -37,6 +32,16 @@ func (j *Rejoiner) rewindStep(ctx context.Context, s mysqlctl.Server, w roster.R
 		return j.fleet.Store.MoveRewind(ctx, w, w.Step, refusal.Why+" ("+refusal.Fix+")")
 	}
 	return j.fleet.Store.MoveRewind(ctx, w, w.Step, err.Error())
+}
+
+// stillAt returns a check that a rewind has not changed, and that the leadership has not ended.
+func (j *Rejoiner) stillAt(leading context.Context, w roster.RewindRecord) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if err := j.fleet.Stream.CatchUp(ctx); err != nil { // a replaced leader learns that here
+			return err
+		}
+		return cmp.Or(leading.Err(), w.Current(j.fleet.Now()))
+	}
 }
 
 // changeRewound is the part of a step that changes the server.

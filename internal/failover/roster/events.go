@@ -17,11 +17,13 @@ func RejoinEvents(settings meta.Settings, values Change) (events []journal.Event
 		switch {
 		case w.ID == 0: // it is removed
 		case before.Values[w.Key()] == nil && w.unfinished():
-			events = append(events, journal.Event{
-				Kind: journal.RewindBegun, What: fmt.Sprintf("rewind %d of %s", w.ID, w.Server),
-				Cause: "it has the errant transactions " + w.Plan.Errant.Line(),
-			})
+			events = append(events, w.begun())
 		case before.Values[w.Key()] == nil: // from the archive
+		case w.Step == RewindRebuilt && w.Error == "": // otherwise, an operator has rebuilt it
+			events = append(events, journal.Event{
+				Kind: journal.ServerRebuilt,
+				What: fmt.Sprintf("%s was rebuilt; `kingbus server rewinds %d` has the transactions", w.Server, w.ID),
+			})
 		case w.Step == RewindDone:
 			events = append(events, journal.Event{
 				Kind: journal.RewindDone,
@@ -44,4 +46,22 @@ func RejoinEvents(settings meta.Settings, values Change) (events []journal.Event
 		}
 	}
 	return events
+}
+
+func (w RewindRecord) begun() journal.Event {
+	e := journal.Event{
+		Kind: journal.RewindBegun, What: fmt.Sprintf("rewind %d of %s", w.ID, w.Server),
+		Cause: "it has the errant transactions " + w.Plan.Errant.Line(),
+	}
+	if w.Step == RewindCopy {
+		e.What += " by a copy of another server"
+	}
+	if w.Unseen {
+		e.What += ", although no node has seen it crash"
+		e.Next = fmt.Sprintf("if clients connect to it directly, examine `kingbus server rewinds %d`", w.ID)
+	}
+	if w.Archived != "" {
+		e.What += "; the archive has the transactions as " + w.Archived
+	}
+	return e
 }

@@ -3,6 +3,7 @@ package roster
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
@@ -20,6 +21,10 @@ type Former struct {
 	Pos  uint64 `json:"pos,omitempty"`
 	// Doubt is why clients may have got a confirmation for its errant transactions, or "".
 	Doubt string `json:"doubt,omitempty"`
+	// Doubts has the code of each doubt. Doubt describes the first one that no operator can accept, if there is one.
+	Doubts []string `json:"doubts,omitempty"`
+	// Fenced are its transactions after the fence, if it had completed none that kingbus lacks until then.
+	Fenced *gtid.Set `json:"fenced,omitempty"`
 	// Vanished means that no node has seen its process end, so its machine may have lost power.
 	Vanished bool `json:"vanished,omitempty"`
 	// Rewound means that a rewind has ended. The server then becomes a replica with any setting.
@@ -30,6 +35,33 @@ type Former struct {
 	Errant gtid.Set `json:"errant"`
 	Final  bool     `json:"final,omitempty"`
 }
+
+// The codes of doubts.
+const (
+	// DoubtUnseen means that no node has seen the process end. It is the only doubt that an operator can accept.
+	DoubtUnseen    = "unseen"
+	DoubtShutdown  = "shutdown"
+	DoubtUnwatched = "unwatched"
+	DoubtEmergency = "emergency"
+	DoubtBypass    = "bypass"
+)
+
+// InEmergency is the text for DoubtEmergency.
+const InEmergency = "it has confirmed commits in an emergency"
+
+// AddDoubt adds a doubt, unless its text is "".
+func (f *Former) AddDoubt(code, text string) {
+	if text == "" || slices.Contains(f.Doubts, code) {
+		return
+	}
+	if f.Doubt == "" || f.OnlyUnseen() {
+		f.Doubt = text
+	}
+	f.Doubts = append(slices.Clip(f.Doubts), code)
+}
+
+// OnlyUnseen reports whether DoubtUnseen is the only doubt. A record of 0.5.0 does not show that.
+func (f Former) OnlyUnseen() bool { return slices.Equal(f.Doubts, []string{DoubtUnseen}) }
 
 // End returns File and Pos.
 func (f Former) End() binlog.Position { return binlog.Position{File: f.File, Pos: f.Pos} }

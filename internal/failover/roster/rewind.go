@@ -37,7 +37,9 @@ const (
 	// RewindReverse changes the rows back, and RewindReset removes the GTIDs.
 	RewindReverse RewindStep = "reverse"
 	RewindReset   RewindStep = "reset"
-	RewindDone    RewindStep = "done"
+	// RewindCopy replaces both steps with a copy of another server.
+	RewindCopy RewindStep = "copy"
+	RewindDone RewindStep = "done"
 	// RewindFailed lasts until the server is rebuilt, or until an operator lets the rewind continue.
 	RewindFailed  RewindStep = "failed"
 	RewindRebuilt RewindStep = "rebuilt"
@@ -56,6 +58,8 @@ type Rewind struct {
 	Bytes int      `json:"bytes"`
 	// Automatic means that no operator has asked for the rewind.
 	Automatic bool `json:"automatic,omitempty"`
+	// Archived is the object with the transactions, if they are in the archive.
+	Archived string `json:"archived,omitempty"`
 	// Unmanaged means that the server of an unfinished rewind was removed. The rewind holds if it is added again.
 	Unmanaged bool `json:"unmanaged,omitempty"`
 	// Error is why the rewind has failed.
@@ -73,6 +77,11 @@ type RewindRecord struct {
 	Plan      mysqlctl.RewindPlan `json:"plan"`
 	Bytes     int                 `json:"bytes"`
 	Automatic bool                `json:"automatic,omitempty"`
+	// Unseen means that no node has seen the crash of the server. Archived is that of Rewind.
+	Unseen   bool   `json:"unseen,omitempty"`
+	Archived string `json:"archived,omitempty"`
+	// Copies counts the copies that the leader has begun at RewindCopy.
+	Copies int `json:"copies,omitempty"`
 	// Error is why the leader has given up at Step.
 	Error string `json:"error,omitempty"`
 }
@@ -94,7 +103,7 @@ func (w RewindRecord) Concerns(s mysqlctl.Server) bool {
 func (w RewindRecord) Shown() Rewind {
 	out := Rewind{
 		ID: w.ID, Step: w.Step, Started: w.Started, Server: w.Server, GTIDs: w.Plan.Errant, Rows: w.Plan.Rows,
-		Bytes: w.Bytes, Automatic: w.Automatic, Error: w.Error,
+		Bytes: w.Bytes, Automatic: w.Automatic, Archived: w.Archived, Error: w.Error,
 	}
 	if w.unfinished() && w.Error != "" {
 		out.Step = RewindFailed
@@ -104,7 +113,9 @@ func (w RewindRecord) Shown() Rewind {
 
 // Current returns an error if the settings have another state of the rewind.
 func (w RewindRecord) Current(now *Roster) error {
-	same := func(o RewindRecord) bool { return o.ID == w.ID && o.Step == w.Step && o.Error == w.Error }
+	same := func(o RewindRecord) bool {
+		return o.ID == w.ID && o.Step == w.Step && o.Error == w.Error && o.Copies == w.Copies
+	}
 	if !slices.ContainsFunc(now.Rewinds, same) {
 		return ErrChanged
 	}
@@ -144,6 +155,7 @@ func (s *Store) Saved(id uint64) ([]byte, error) {
 var errTooLarge = &mysqlctl.RewindRefusal{
 	Why: "its errant transactions are too large to be saved in the cluster: the limits are 16 MiB, and 512 KiB " +
 		"after compression",
+	Rebuildable: true,
 }
 
 // SavedFile collects the transactions of a rewind.
@@ -205,6 +217,11 @@ func AddRewind(now *Roster, w *RewindRecord, saved json.RawMessage, n int) (Chan
 func (s *Store) MoveRewind(ctx context.Context, w RewindRecord, step RewindStep, failure string) error {
 	next := w
 	next.Step, next.Error = step, Clip(failure)
+	return s.SwapRewind(ctx, w, next)
+}
+
+// SwapRewind replaces a record, unless it has changed meanwhile.
+func (s *Store) SwapRewind(ctx context.Context, w, next RewindRecord) error {
 	return s.Update(ctx, func(now *Roster) (Change, error) {
 		if err := w.Current(now); err != nil {
 			return nil, fmt.Errorf("rewind %d: %w", w.ID, err)

@@ -21,6 +21,9 @@ func (w RewindRecord) Bar(s mysqlctl.Server) error {
 			w.ID, w.Step)
 	}
 	failed := fmt.Errorf("rewind %d has failed at the step %q: %s", w.ID, w.Step, w.Error)
+	if w.Step == RewindCopy {
+		return CopyAdvice(s.Name, s.Maria(), failed)
+	}
 	return fmt.Errorf("%w. If you have removed the cause, `kingbus server rejoin %s --rewind` continues instead",
 		CopyAdvice(s.Name, s.Maria(), failed), input.Shell(s.Name))
 }

@@ -74,7 +74,16 @@ func (s *Source) Events() (map[string]bool, error) {
 }
 
 // StoreEmergency records an emergency. The value is random, so that the leader does not remove a later emergency
-// than the one it has examined.
+// than the one it has examined. The emergency may have been behind a cut, at a source that is replaced by now.
 func (s *Store) StoreEmergency(ctx context.Context) error {
-	return s.Put(ctx, EmergencyKey, meta.Encode(rand.Text()))
+	return s.Update(meta.Automatic(ctx), func(now *Roster) (Change, error) {
+		change := Change{EmergencyKey: meta.Encode(rand.Text())}
+		for name := range now.records {
+			if f, _ := now.Former(name); f.OnlyUnseen() {
+				f.AddDoubt(DoubtEmergency, InEmergency)
+				change[FormerPrefix+name] = meta.Encode(f)
+			}
+		}
+		return change, nil
+	})
 }

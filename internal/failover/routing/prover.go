@@ -7,43 +7,15 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"strings"
 	"time"
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/primaryproxy"
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/dialer"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/storage/stream"
 )
-
-// Stored is what a node has of the source's binlog. The leader sends it to other nodes, so the names in
-// JSON must not change.
-type Stored struct {
-	GTIDs gtid.Set `json:"gtids"`
-	// UUID is the server in whose binlog File and Pos are.
-	UUID string `json:"uuid"`
-	File string `json:"file"`
-	Pos  uint64 `json:"pos"`
-}
-
-// StoredIn returns what a stream has.
-func StoredIn(st stream.Status) Stored {
-	return Stored{st.WithImported(), mysqlctl.UUIDOf(st.Source), st.SourceEnd.File, st.SourceEnd.Pos}
-}
-
-// hasWritten reports whether kingbus has all commits, including those that waited.
-func (s Stored) hasWritten(c instance.Commits) bool { return fleet.HasAll(s.GTIDs, c.Written) }
-
-// hasCompleted reports whether kingbus has all commits that the server may have confirmed.
-func (s Stored) hasCompleted(c instance.Commits) bool {
-	return s.GTIDs.ContainsSet(c.Completed) || s.hasWritten(c) ||
-		strings.EqualFold(s.UUID, c.UUID) && c.End != (binlog.Position{}) && c.End.File == s.File && c.End.Pos <= s.Pos
-}
 
 // ProverConfig has what the prover for a source needs.
 type ProverConfig struct {
@@ -51,7 +23,7 @@ type ProverConfig struct {
 	Address string
 	Dial    func(context.Context) (mysqlctl.Conn, error)
 	// Leader returns what the leader has. This node may lag, or have a full disk.
-	Leader func(context.Context) (Stored, error)
+	Leader func(context.Context) (fleet.Stored, error)
 	// Emergency is that of the node. Optional.
 	Emergency *Emergency
 	Log       *slog.Logger
@@ -124,7 +96,7 @@ func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
 	case err != nil:
 		return primaryproxy.Proof{Gone: fleet.Refused(err)}
 	}
-	if !p.compare(StoredIn(p.fleet.Stream.Status()), now) && held && !p.compareLeader(ctx, now) {
+	if !p.compare(fleet.StoredIn(p.fleet.Stream.Status()), now) && held && !p.compareLeader(ctx, now) {
 		if p.semiSyncOff(ctx) {
 			return p.waive(ctx)
 		}
@@ -158,12 +130,12 @@ func (p *prover) waive(ctx context.Context) primaryproxy.Proof {
 }
 
 // compare adds to the proof. It reports whether all responses before the sample may pass.
-func (p *prover) compare(has Stored, now sample) bool {
+func (p *prover) compare(has fleet.Stored, now sample) bool {
 	for _, s := range []sample{now, p.pending} {
-		if s.at.After(p.proof.Safe) && has.hasCompleted(s.Commits) {
+		if s.at.After(p.proof.Safe) && has.HasCompleted(s.Commits) {
 			p.proof.Safe = s.at
 		}
-		if s.at.After(p.proof.Flow) && has.hasWritten(s.Commits) {
+		if s.at.After(p.proof.Flow) && has.HasWritten(s.Commits) {
 			p.proof.Flow = s.at
 		}
 	}
@@ -181,7 +153,7 @@ func (p *prover) compareLeader(ctx context.Context, now sample) bool {
 func (p *prover) await(now sample) {
 	for late := time.After(usableEvery); ; {
 		changed := p.fleet.Stream.Changed()
-		if p.compare(StoredIn(p.fleet.Stream.Status()), now) {
+		if p.compare(fleet.StoredIn(p.fleet.Stream.Status()), now) {
 			return
 		}
 		select {

@@ -408,7 +408,7 @@ func newCluster(t *testing.T, servers ...*fake) (*fakeCluster, *Runner) {
 	}
 	c.status.Executed = executed
 	c.follow(servers[0].Server)
-	r := NewRunner(configOf(fleet.New(c, newStubHost(c), mysqlctl.Dial), nil, slog.New(slog.DiscardHandler)))
+	r := NewRunner(configOf(fleet.New(c, newStubHost(c), mysqlctl.Dial), slog.New(slog.DiscardHandler)))
 	if dial := servers[0].dial; dial != nil { // nil for a real server
 		r.fleet.Dial = dial
 	}

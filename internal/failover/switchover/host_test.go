@@ -103,7 +103,7 @@ func (r *Runner) parts() parts {
 	return parts{r.fleet.Store, r.fleet, r.rejoiner, routing.NewRouter(r.fleet), NewCommands(r.fleet)}
 }
 
-// configOf returns the Config of a Runner. rewinder may be nil.
-func configOf(f *fleet.Fleet, rewinder rejoin.Rewinder, log *slog.Logger) Config {
-	return Config{Fleet: f, Rejoiner: rejoin.NewRejoiner(f, rewinder), Attempt: &detect.Attempt{}, Log: log}
+// configOf returns the Config of a Runner.
+func configOf(f *fleet.Fleet, log *slog.Logger) Config {
+	return Config{Fleet: f, Rejoiner: rejoin.NewRejoiner(f, nil, nil), Attempt: &detect.Attempt{}, Log: log}
 }

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
 )
 
@@ -22,7 +23,7 @@ func (u *upkeep) fenceFormer(ctx context.Context, revision uint64) error {
 		s, err := now.Server(name)
 		if err == nil && u.fleet.Host.Source() != s.Address() { // otherwise, an operator has decided
 			err = u.fleet.Change(ctx, u.fleet.Dial, s, func(c mysqlctl.Conn) error {
-				return u.shut(ctx, c, name, revision)
+				return u.shut(ctx, c, s, revision)
 			})
 			if err != nil && !errors.Is(err, fleet.ErrSource) {
 				continue // the server does not answer yet
@@ -38,13 +39,13 @@ func (u *upkeep) fenceFormer(ctx context.Context, revision uint64) error {
 }
 
 // shut is one attempt of fenceFormer. It warns once about a server that needs an operator.
-func (u *upkeep) shut(ctx context.Context, c mysqlctl.Conn, name string, revision uint64) error {
-	c.WasStuck = !fleet.Due(u.stuck[name], time.Minute)
-	_, err := c.Shut(ctx, fleet.NotSource(u.unchanged(revision), u.fleet.SourceUUID))
+func (u *upkeep) shut(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, revision uint64) error {
+	c.WasStuck = !fleet.Due(u.stuck[s.Name], time.Minute)
+	_, err := rejoin.Fence(ctx, u.fleet, c, s, fleet.NotSource(u.unchanged(revision), u.fleet.SourceUUID))
 	if errors.Is(err, mysqlctl.ErrStuck) {
-		u.stuck[name] = time.Now()
+		u.stuck[s.Name] = time.Now()
 		if !c.WasStuck {
-			u.log.Warn("cannot fence a former source", "server", name, "error", mysqlctl.ErrStuck,
+			u.log.Warn("cannot fence a former source", "server", s.Name, "error", mysqlctl.ErrStuck,
 				"next_step", mysqlctl.StuckAdvice)
 		}
 	}

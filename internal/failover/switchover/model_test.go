@@ -128,6 +128,10 @@ type world struct {
 	epoch     uint64       // counts the links
 	file      int          // index of the binlog file that the last link has read
 	rejoin    atomic.Value // kingbus_rejoin
+	// archived has the errant transactions in the archive. noArchive makes it fail, and tested gives it a backup.
+	archived          gtid.Set
+	copiedOut         gtid.Set // the last ones that a server has handed out
+	noArchive, tested bool
 	// script replaces the ending; may be nil.
 	script func(context.Context)
 	// atSyncs runs after each statement about syncs, with the mutex; may be nil.
@@ -328,6 +332,9 @@ func (w *world) run() {
 		w.repeat(ctx, 10*time.Millisecond, 300*time.Millisecond, func() { w.locked(m.replicate) })
 	}
 	w.setRejoin(ctx, []string{variable.RejoinOff, variable.RejoinRewind, variable.RejoinRewind}[w.seed%3])
+	if w.seed%3 == 2 && w.script == nil {
+		w.acceptUnseen(ctx)
+	}
 	for began := time.Now(); time.Since(began) < 10*time.Minute && w.good() && !w.calm; w.pause(0, 20*time.Second) {
 		w.fault(ctx)
 	}

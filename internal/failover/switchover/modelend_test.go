@@ -187,7 +187,7 @@ func (w *world) rejoinLate(ctx context.Context, leader *member, m *machine, whic
 		}
 		return c, err
 	}
-	_ = rejoin.NewRejoiner(&own, nil).Attach(ctx, m.Name)
+	_ = rejoin.NewRejoiner(&own, nil, nil).Attach(ctx, m.Name)
 }
 
 // replaceLeader elects another leader while a failover fences the source. The new leader still reaches the
@@ -232,14 +232,18 @@ func (m *machine) flush() {
 // data.
 func (l *line) CopyTransactions(_ context.Context, want gtid.Set, to io.Writer) error {
 	l.to.w.mu.Lock()
-	defer l.to.w.mu.Unlock()
+	l.to.w.copiedOut = want
 	file := []byte(binlog.Magic)
+	for _, text := range l.to.logged {
+		file = append(file, queryEvent(text)...)
+	}
 	if !l.to.w.flushed.ContainsSet(want) {
 		row := binlog.Header{Type: binlog.TypeWriteRows, Length: binlog.HeaderSize}
 		event := make([]byte, binlog.HeaderSize)
 		row.Put(event)
 		file = append(file, event...)
 	}
+	l.to.w.mu.Unlock() // the reader may take its time
 	_, err := to.Write(file)
 	return err
 }

@@ -69,6 +69,6 @@ func (w *world) overtake(ctx context.Context, text string, prepare, promoted fun
 		}
 		return c, err
 	}
-	_ = rejoin.NewRejoiner(&own, nil).Attach(ctx, m.Name) // it fails, because the server is the source by then
-	time.Sleep(time.Second)                               // the last statement of the fence arrives
+	_ = rejoin.NewRejoiner(&own, nil, nil).Attach(ctx, m.Name) // it fails, because the server is the source by then
+	time.Sleep(time.Second)                                    // the last statement of the fence arrives
 }

@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -265,7 +266,9 @@ func (m *member) newRunner() *Runner {
 			}
 		},
 	}
-	r := NewRunner(configOf(fleet.New(m, host, m.w.dial(m, "runner")), engine{m}, m.w.log.With("node", m.name)))
+	cfg := configOf(fleet.New(m, host, m.w.dial(m, "runner")), m.w.log.With("node", m.name))
+	cfg.Rejoiner = rejoin.NewRejoiner(cfg.Fleet, engine{m}, vault{m.w})
+	r := NewRunner(cfg)
 	r.cfg.Objection, r.cfg.Former, r.cfg.Note, r.now = m.objection, m.former, m.w.note, m.clock
 	return r
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/detect"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
@@ -67,8 +68,8 @@ func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 					c, err := n.dialSteady(ctx, source.Server)
 					return mysqlctl.Conn{Client: c}, err
 				},
-				Leader: func(context.Context) (routing.Stored, error) {
-					return routing.StoredIn(w.leader.Status()), nil
+				Leader: func(context.Context) (fleet.Stored, error) {
+					return fleet.StoredIn(w.leader.Status()), nil
 				},
 			}))
 			w.group.Go(run)

@@ -49,13 +49,17 @@ func (w *world) rejoinScenes(ctx context.Context) {
 			scenes = append(scenes, func(ctx context.Context, old *machine) { w.killAt(ctx, old, point, victim) })
 		}
 	}
+	w.playRejoins(ctx, variable.RejoinRewind, scenes)
+}
+
+func (w *world) playRejoins(ctx context.Context, mode string, scenes []func(context.Context, *machine)) {
 	for i, scene := range scenes {
 		w.locked(func() {
 			for _, m := range w.machines {
-				m.quiet = false
+				m.quiet, m.past = false, past{}
 			}
 		})
-		w.setRejoin(ctx, variable.RejoinRewind)
+		w.setRejoin(ctx, mode)
 		source := w.repair(ctx)
 		if w.good() {
 			w.log.Info("scene", "number", i)
@@ -159,11 +163,15 @@ func (w *world) unseenCrash(ctx context.Context, old *machine) {
 
 // afterBypass: semi-sync is strict again, but kingbus still lacks commits that have timed out.
 func (w *world) afterBypass(ctx context.Context, old *machine) {
+	w.bypassed(ctx, old, verdict.EndCrash)
+}
+
+func (w *world) bypassed(ctx context.Context, old *machine, ending verdict.Ending) {
 	w.locked(func() { old.timesOut, old.slowUntil = true, time.Now().Add(forever) })
 	time.Sleep(decideTime)
 	w.locked(func() { old.timesOut, old.alone = false, alone{} })
 	time.Sleep(decideTime)
-	w.lose(old, verdict.EndCrash)
+	w.lose(old, ending)
 	w.locked(old.start)
 	w.left(ctx, old, "kingbus had not caught up since")
 	w.locked(func() { old.unaided = gtid.Set{} })
@@ -273,5 +281,4 @@ func (w *world) withMyISAM(ctx context.Context, old *machine) {
 	found := avoided()
 	w.expect(len(found) == 1 && found[0].Server == old.Name, "a failover avoids %+v", found)
 	w.expect(m.Accept(ctx, found) == nil && len(avoided()) == 0, "the doubt outlasts its acceptance")
-	w.locked(func() { old.myISAM = false })
 }

@@ -24,11 +24,12 @@ var rewindPoints = []string{"saved", "reversed", "before the reset", "without GT
 
 func (e engine) Judge(
 	_ context.Context, s mysqlctl.Server, errant gtid.Set, _ []byte,
-) (plan mysqlctl.RewindPlan, _ error) {
+) (plan mysqlctl.RewindPlan, err error) {
 	e.w.locked(func() {
 		plan = mysqlctl.RewindPlan{Errant: errant, Keep: e.w.machine(s.Name).executed.Subtract(errant)}
+		plan.Scanned, err = e.w.machine(s.Name).scanned, e.w.machine(s.Name).refusal
 	})
-	return plan, nil
+	return plan, err
 }
 
 var errOtherGTIDs = &mysqlctl.RewindRefusal{Why: "its GTIDs have changed"}
@@ -46,6 +47,9 @@ func (e engine) Reverse(
 		}
 		if e.w.settings.Values[fmt.Sprint(formats.RewindFilePrefix, rewind.ID)] == nil || !m.readOnly {
 			e.w.failed("%s is rewound while it is writable, or before its transactions are saved", m.Name)
+		}
+		if rewind.Unseen && !e.w.archived.ContainsSet(p.Errant) {
+			e.w.failed("%s is rewound after an unseen crash, and the archive lacks its transactions", m.Name)
 		}
 		m.torn, m.replica, m.replicating = true, false, false
 		return nil
@@ -134,7 +138,7 @@ func (m *machine) runRewind(sql string) (done bool, columns []string, rows [][]s
 	case other == nil:
 		last := shown(slices.Contains(m.stops, number-1), "Stop", "Xid")
 		return true, make([]string, 6), [][]string{{"", "", last, "", "", ""}}, nil
-	case sql == "SHOW BINARY LOGS":
+	case sql == "SHOW BINARY LOGS" && !m.cloned:
 		for i := range len(m.files) + 1 {
 			rows = append(rows, []string{fileName(i)})
 		}

@@ -70,8 +70,7 @@ type machine struct {
 	files []gtid.Set
 	// stops has the indexes of those that end with a normal stop.
 	stops []int
-	// myISAM means that it has a table without transactions.
-	myISAM bool
+	past
 	// torn means that a rewind has reversed its rows, and has not set its GTIDs yet.
 	torn bool
 	// variables are assignments for instancetest.Server.Set.
@@ -202,6 +201,7 @@ func (m *machine) state() (s *instancetest.Server) {
 		s.Executed = m.executed.String()
 	}
 	s.Set(m.variables)
+	m.past.applyTo(s)
 	if m.skips {
 		s.Set("sync_binlog=0 innodb_flush_log_at_trx_commit=2")
 	}
@@ -230,6 +230,9 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 			rows = [][]string{{"7", strconv.Itoa(int(time.Since(m.wrote).Seconds())), "1"}}
 		}
 		return []string{"committing", "time", "rows"}, rows, nil
+	}
+	if done, columns, rows, err := m.runCopy(sql); done {
+		return columns, rows, err
 	}
 	if done, columns, rows, err := m.runRewind(sql); done {
 		return columns, rows, err

@@ -30,7 +30,7 @@ func TestSwitchDuringUpgrade(t *testing.T) {
 	} {
 		k := &fakeCluster{}
 		k.status.Node.Format = tc.format
-		m := NewRunner(configOf(fleet.New(k, newStubHost(k), nil), nil, nil)).parts()
+		m := NewRunner(configOf(fleet.New(k, newStubHost(k), nil), nil)).parts()
 		if err := m.Add(t.Context(), mysqlctl.Server{Name: "r1", Host: "h", Port: 1, User: "u"}); err != nil {
 			t.Fatal(err)
 		}

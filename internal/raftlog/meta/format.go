@@ -72,8 +72,15 @@ func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) 
 func CheckVariables(format uint16, stored Settings, values map[string]json.RawMessage) error {
 	before, after := variables(stored.Values), variables(values)
 	for _, v := range formats.Variables() {
-		if value, set := after[v.Name]; set && v.Since > format && !bytes.Equal(value, before[v.Name]) {
+		value, set := after[v.Name]
+		var text string
+		_ = json.Unmarshal(value, &text) // other types have no later values
+		switch {
+		case !set || bytes.Equal(value, before[v.Name]):
+		case v.Since > format:
 			return TooEarly("the variable "+v.Name, v.Since, format)
+		case v.Later[text] > format:
+			return TooEarly(v.Name+" = "+text, v.Later[text], format)
 		}
 	}
 	return nil

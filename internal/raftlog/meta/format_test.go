@@ -107,6 +107,9 @@ func TestCheckVariables(t *testing.T) {
 		{3, late, `{"kingbus_archive_hold":1,"kingbus_retain_size":1}`, nil},
 		{3, late, `{"kingbus_retain_size":1}`, nil},
 		{3, late, ``, nil},
+		{7, ``, `{"kingbus_rejoin":"rewind"}`, nil},
+		{7, ``, `{"kingbus_rejoin":"rebuild"}`, ErrOldFormat},
+		{8, ``, `{"kingbus_rejoin":"rebuild"}`, nil},
 	} {
 		stored := Settings{Values: map[string]json.RawMessage{formats.VariablesKey: json.RawMessage(tc.before)}}
 		change := map[string]json.RawMessage{formats.VariablesKey: json.RawMessage(tc.after)}

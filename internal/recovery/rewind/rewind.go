@@ -16,11 +16,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"kingbus/internal/base/budget"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/search"
 	"kingbus/internal/recovery/undo"
@@ -94,10 +96,14 @@ func (e Engine) inverter(c mysqlctl.Conn, file *saved) mysqlctl.Inverter {
 			return mysqlctl.Reversal{}, err
 		}
 		var passing error // undo makes a refusal of it, but it is no reason for a rebuild
+		keyless := map[[2]string]bool{}
 		define := func(ctx context.Context, database, name string) (*schema.Table, error) {
 			t, err := schema.Read(ctx, c, database, name)
 			if !errors.Is(err, schema.ErrNotFound) {
 				passing = cmp.Or(passing, err)
+			}
+			if err == nil && len(t.RowKey()) == 0 {
+				keyless[[2]string{database, name}] = true
 			}
 			return t, err
 		}
@@ -114,8 +120,27 @@ func (e Engine) inverter(c mysqlctl.Conn, file *saved) mysqlctl.Inverter {
 		inverse, err := u.Invert(ctx, mysqlctl.CheckHarmless)
 		var refusal *undo.Refusal
 		if errors.As(err, &refusal) {
-			err = &mysqlctl.RewindRefusal{Why: refusal.Why}
+			var offer *undo.Offer
+			cascades := errors.As(err, &offer) && offer.Flags == undo.IgnoreCascades
+			err = &mysqlctl.RewindRefusal{
+				Why:         refusal.Why,
+				Rebuildable: cascades || errors.As(err, new(*undo.TooLarge)),
+			}
 		}
-		return mysqlctl.Reversal(inverse), cmp.Or(passing, err)
+		r := mysqlctl.Reversal{
+			Session: inverse.Session, Transaction: inverse.Transaction, Rows: inverse.Rows, Packet: inverse.Packet,
+		}
+		for table := range keyless {
+			r.Scanned += sizeOf(ctx, c, table[0], table[1])
+		}
+		return r, cmp.Or(passing, err)
 	}
+}
+
+// sizeOf returns the server's estimate of a table's size in bytes, or 0.
+func sizeOf(ctx context.Context, c mysqlctl.Conn, database, name string) uint64 {
+	row, _ := instance.Row(ctx, c, "SELECT data_length AS size FROM information_schema.tables WHERE table_schema = "+
+		instance.Literal(database)+" AND table_name = "+instance.Literal(name))
+	size, _ := strconv.ParseUint(row["size"], 10, 64)
+	return size
 }

@@ -107,7 +107,7 @@ func (j *job) refuseCascades(ctx context.Context, c cascades) error {
 }
 
 func (j *job) refuseCascade(why string, tables []scan.Name) error {
-	flags := "--ignore-cascades"
+	flags := IgnoreCascades
 	if j.plan.Changed > 0 && !j.req.SkipChanged {
 		flags += " --skip-changed"
 		why += fmt.Sprintf(". Also, later changes conflict with %d row changes", j.plan.Changed)

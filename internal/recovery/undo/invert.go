@@ -30,6 +30,11 @@ type inversion struct {
 	harmless func(statement string) error
 }
 
+// TooLarge is a Refusal for a lack of memory.
+type TooLarge struct{ Refusal }
+
+func (t *TooLarge) Unwrap() error { return &t.Refusal }
+
 var errNoRows = errors.New("the transactions change no rows")
 
 // Invert returns the inverse of all transactions in the binlog. Unlike Run, it leaves nothing out: it returns a
@@ -64,7 +69,7 @@ func (j *job) chooseAll(ctx context.Context, add func(binlog.Position) error) er
 	in.Pace(func(bytes int) error {
 		left -= bytes
 		if left < 0 {
-			return j.refuse("the transactions are too large for this node's memory-limit")
+			return &TooLarge{Refusal{"the transactions are too large for this node's memory-limit", j.useBackup()}}
 		}
 		return nil
 	})

@@ -65,6 +65,9 @@ type Offer struct {
 	Flags string
 }
 
+// IgnoreCascades is Offer.Flags if cascades are the only obstacle.
+const IgnoreCascades = "--ignore-cascades"
+
 func (o *Offer) Unwrap() error { return &o.Refusal }
 
 const (
@@ -214,10 +217,10 @@ func (j *job) warn(format string, args ...any) {
 // rowsError explains an error of a rows event.
 func (j *job) rowsError(transaction string, t *table, err error) error {
 	if errors.Is(err, rows.ErrCut) || errors.Is(err, rows.ErrTooLarge) {
-		return &Refusal{
+		return &TooLarge{Refusal{
 			fmt.Sprintf("%s has a rows event of %s that is too large for this node's memory", transaction, t),
 			"raise memory-limit of the node, or " + j.useBackup(),
-		}
+		}}
 	}
 	return j.refuse("the rows of %s in %s cannot be read: %v", t, transaction, err)
 }

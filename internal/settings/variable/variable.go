@@ -47,7 +47,7 @@ type Values struct {
 	// ReadsFrom is host:port of the server to which kingbus forwards reads. If it is empty, this is
 	// the source.
 	ReadsFrom string
-	// Rejoin is RejoinOff, RejoinClean or RejoinRewind.
+	// Rejoin is RejoinOff, RejoinClean, RejoinRewind or RejoinRebuild.
 	Rejoin string
 	// PrimaryNetworks are the clients that primary-listen admits, for input.ParseNetworks. "" admits all.
 	PrimaryNetworks string

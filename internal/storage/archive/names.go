@@ -18,6 +18,7 @@ const (
 	settingsFolder  = "settings/"
 	stateFolder     = "state/"
 	historiesFolder = "histories/"
+	errantFolder    = "errant/"
 )
 
 const describes = ".json" // the end of the name of a description
