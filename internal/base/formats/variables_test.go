@@ -25,8 +25,9 @@ func TestVariables(t *testing.T) {
 	const lastReleased = 7
 	for format, names := range released {
 		for _, name := range names {
-			if want := (formats.Variable{Name: name, Since: format}); !slices.Contains(formats.Variables(), want) {
-				t.Errorf("formats.Variables lacks %+v", want)
+			same := func(v formats.Variable) bool { return v.Name == name && v.Since == format && v.IgnoredBy == "" }
+			if !slices.ContainsFunc(formats.Variables(), same) {
+				t.Errorf("formats.Variables lacks %s of format %d", name, format)
 			}
 		}
 	}

@@ -63,7 +63,8 @@ func (a *Automatic) preferCopy(
 	case drafted == nil: // the rewind may still end in time
 		return nil
 	case errors.As(err, &left):
-		left.why = "it needs a rebuild, which is not automatic, because " + left.why + ". No rewind works: " + refusal.Why
+		left.why = "it needs a rebuild, which is not automatic, because " + left.why +
+			". No rewind works: " + refusal.Why
 	}
 	return err
 }
