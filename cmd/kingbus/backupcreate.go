@@ -161,7 +161,7 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 	if warning != "" {
 		fmt.Fprintln(r.p.stderr, warning)
 	}
-	store.Outlast(to.Store, r.p.patience)
+	to.Store = store.Outlast(to.Store, r.p.patience)
 	show, end := backupProgress(r.p)
 	defer end()
 	show("reading the archive", "", 0, 0)

@@ -122,8 +122,7 @@ func readArchive[T any](
 	var opened *archive.Archive
 	cfg.Archive = func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
 		from, warning, err := node.OpenArchive(ctx, p.withIdentity(settings), func(s store.Store) store.Store {
-			store.Outlast(s, p.patience)
-			return wrap(s)
+			return wrap(store.Outlast(s, p.patience))
 		})
 		if err != nil {
 			return nil, withCode(exitUsage, err)

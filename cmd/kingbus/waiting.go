@@ -14,7 +14,7 @@ import (
 // storeWaitFlag adds --store-wait to a command. It returns the value for process.patience.
 func storeWaitFlag(cmd *cobra.Command, p process) *store.Patience {
 	patience := &store.Patience{Limit: 30 * time.Minute, Tell: func(text string) { interject(p.stderr, text) }}
-	cmd.Flags().Var((*durationValue)(&patience.Limit), "store-wait", "how long to wait while the bucket fails")
+	cmd.Flags().Var((*durationValue)(&patience.Limit), "store-wait", "how long to wait while the archive's store fails")
 	return patience
 }
 

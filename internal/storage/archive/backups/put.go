@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"filippo.io/age"
@@ -43,6 +44,8 @@ type Upload struct {
 	limit   *pace.Limit
 	used    bool // Put was called
 	release func()
+	// tried has an Object for each name whose upload has begun. It is zero until the store has confirmed it.
+	tried sync.Map
 }
 
 // Begin checks that the archive accepts a backup, and holds the binlog until Close. Call it before
@@ -111,7 +114,11 @@ func (u *Upload) Put(ctx context.Context, dir string, m Manifest, d Details, rep
 	u.used, u.limit = true, pace.New(u.Bandwidth)
 	m.Version, m.ID, m.Began, m.Committed = version, u.ID, cmp.Or(m.Began, u.Began), m.Committed.UTC()
 	m.Keys, m.Tables, d.Version = u.store.keys(), len(d.Checksums), version
-	if err := u.put(ctx, dir, &m, d, report); err != nil {
+	err := u.put(ctx, dir, &m, d, report)
+	for errors.Is(err, store.ErrRepeat) {
+		err = u.put(ctx, dir, &m, d, report)
+	}
+	if err != nil {
 		return Manifest{}, fmt.Errorf("store the backup %s: %w", u.ID, err)
 	}
 	return m, nil
@@ -231,8 +238,40 @@ func (r *pieceReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// putObject encrypts and stores an object of a backup.
-func (u *Upload) putObject(ctx context.Context, name string, body io.Reader) (o Object, err error) {
+// putObject stores an object of a backup, unless an earlier attempt has. Each attempt packs the same bytes.
+func (u *Upload) putObject(ctx context.Context, name string, body io.Reader) (Object, error) {
+	o, err := u.earlier(ctx, name)
+	if err == nil {
+		_, err = io.Copy(io.Discard, body)
+	} else if errors.Is(err, store.ErrNotFound) {
+		o, err = u.send(ctx, name, body)
+	}
+	if err == nil {
+		u.tried.Store(name, o)
+	}
+	return o, err
+}
+
+// earlier returns the object that an earlier attempt has stored, or store.ErrNotFound.
+func (u *Upload) earlier(ctx context.Context, name string) (Object, error) {
+	known, tried := u.tried.LoadOrStore(name, Object{})
+	if !tried {
+		return Object{}, store.ErrNotFound
+	}
+	if o := known.(Object); o.Name != "" {
+		return o, nil
+	}
+	body, err := u.store.archive.GetObject(ctx, objectName(u.ID, name))
+	if err != nil {
+		return Object{}, err
+	}
+	stored := newDigest(body)
+	_, err = io.Copy(io.Discard, stored)
+	return stored.object(name), errors.Join(err, body.Close())
+}
+
+// send encrypts and stores an object.
+func (u *Upload) send(ctx context.Context, name string, body io.Reader) (o Object, err error) {
 	if to := u.store.archive.Recipients; len(to) > 0 {
 		if body, err = age.EncryptReader(body, to...); err != nil {
 			return o, fmt.Errorf("encrypt: %w", err)

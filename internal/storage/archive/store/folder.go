@@ -127,6 +127,7 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 type bodyError struct{ err error }
 
 func (e *bodyError) Error() string { return e.err.Error() }
+func (e *bodyError) Unwrap() error { return e.err }
 
 // source marks the errors of a reader, and ends with ctx.
 type source struct {

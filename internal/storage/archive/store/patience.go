@@ -3,10 +3,11 @@ package store
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// Patience lets a command wait for a bucket that fails, because no caller would try again later. A nil Patience
+// Patience lets a command wait for a store that fails, because no caller would try again later. A nil Patience
 // never waits. Its methods may be called concurrently.
 type Patience struct {
 	// Limit is how long a request may fail.
@@ -17,6 +18,8 @@ type Patience struct {
 	mu     sync.Mutex
 	told   time.Time // zero unless the last line was about a wait
 	gaveUp time.Time
+	// hadFiles is for a directory, which a command opens several times.
+	hadFiles atomic.Bool
 }
 
 const (
@@ -26,11 +29,15 @@ const (
 	windUp = 5 * time.Minute
 )
 
-// Outlast gives a store patience. Call it before the first request. A directory needs none: its filesystem waits.
-func Outlast(s Store, p *Patience) {
+// Outlast returns the store with patience. Call it before the first request.
+func Outlast(s Store, p *Patience) Store {
+	if f, ok := s.(*folder); ok && p != nil {
+		return &patientFolder{Store: f, dir: f.dir, patience: p}
+	}
 	if o, ok := s.(interface{ Outlast(*Patience) }); ok {
 		o.Outlast(p)
 	}
+	return s
 }
 
 // Waits reports whether to repeat a request that has failed since a time, with an error that may pass.
