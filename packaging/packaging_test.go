@@ -166,6 +166,7 @@ func chartValues(t *testing.T, helm string) {
 	}
 	const monitoring = "{tlsSecret: tls, monitoring: true, monitoringLabels: {release: prometheus}}"
 	const backup = "{settings: {archive: 's3://b'}, backup: {enabled: true, image: tools, from: [db1, db2]}}"
+	claimed := strings.Replace(backup, "from:", "storage: {existingClaim: work}, from:", 1)
 	for _, tc := range []struct {
 		values, text string
 		times        int
@@ -195,6 +196,10 @@ func chartValues(t *testing.T, helm string) {
 		{backup, "image: tools", 2},
 		{backup, "activeDeadlineSeconds: 82800", 1},
 		{strings.Replace(backup, "from:", "activeDeadlineSeconds: 1209600, from:", 1), "Seconds: 1209600", 1},
+		{backup, "--resume", 0},
+		{claimed, "backup.pw, --resume-within, 12h]", 1},
+		{claimed, `claimName: "work"`, 1},
+		{claimed, "ephemeral:", 0},
 		{backup, "runAsNonRoot: true", 2},
 	} {
 		if out, err := render(tc.values); err != nil || strings.Count(out, tc.text) != tc.times {

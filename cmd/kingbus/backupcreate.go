@@ -12,7 +12,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -81,6 +80,8 @@ If the upload fails, the copy stays in --work-dir until the next backup. --resum
 	flags.IntVar(&r.cfg.History, "history", 0, "`NUMBER` of the copy's history, if its GTIDs do not show that")
 	patience := durationFlag(flags, "wait", 5*time.Minute, "how long the archive may lack the copied transactions")
 	flags.BoolVar(&r.resume, "resume", false, "upload the copy that a failed upload has left in --work-dir")
+	flags.Var((*durationValue)(&r.cfg.ResumeWithin), "resume-within",
+		"like --resume if there is a copy up to this age; otherwise, make a new copy")
 	flags.Var((*bandwidth)(&r.cfg.Bandwidth), "copy-bandwidth", "copy at most this `SIZE` per second, like 50MiB")
 	flags.Var((*bandwidth)(&r.uploadLimit), "upload-bandwidth", "upload at most this `SIZE` per second, as stored")
 	r.scratch.add(flags)
@@ -94,9 +95,15 @@ If the upload fails, the copy stays in --work-dir until the next backup. --resum
 		if err != nil {
 			return err
 		}
-		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		ctx, stop := untilSignal(cmd.Context())
 		defer stop()
-		context.AfterFunc(ctx, stop)
+		ctrlC := make(chan os.Signal, 1)
+		signal.Notify(ctrlC, os.Interrupt)
+		r.cfg.Unwanted = func() bool { return len(ctrlC) > 0 }
+		context.AfterFunc(ctx, func() { // a second signal ends the process
+			stop()
+			signal.Stop(ctrlC)
+		})
 		m, err := r.run(ctx, settings)
 		if err != nil && ctx.Err() != nil {
 			err = errors.New("interrupted")

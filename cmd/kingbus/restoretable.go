@@ -76,7 +76,7 @@ func (t *tableRestore) run(cmd *cobra.Command, server, passwordFile string) (err
 	if t.source.Password, err = readSecret(t.out.p, passwordFile); err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	ctx, stop := untilSignal(cmd.Context())
 	defer stop()
 	signal.Ignore(syscall.SIGPIPE) // the temporary tables must be removed
 	from, err := t.findMoment(ctx, cmd)

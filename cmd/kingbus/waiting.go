@@ -1,9 +1,13 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"os"
+	"os/signal"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +21,18 @@ func storeWaitFlag(cmd *cobra.Command, p process) *store.Patience {
 	cmd.Flags().Var((*durationValue)(&patience.Limit), "store-wait", "how long to wait while the archive's store fails")
 	return patience
 }
+
+// untilSignal returns a context that ends at Ctrl-C, at SIGTERM, and with the terminal.
+func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	if !underNohup {
+		signals = append(signals, syscall.SIGHUP)
+	}
+	return signal.NotifyContext(ctx, signals...)
+}
+
+// underNohup is read at the start, because signal.Notify ends the effect of nohup.
+var underNohup = signal.Ignored(syscall.SIGHUP)
 
 // interject writes a line, also while a terminal shows a progress bar.
 func interject(out io.Writer, text string) {

@@ -84,5 +84,7 @@ backup:
   storage:
     size: 100Gi
     class: ""
+    # A PersistentVolumeClaim for all jobs, instead of a new volume for each. A job can then repeat a failed upload.
+    existingClaim: ""
   resources:
     requests: {cpu: "1", memory: 2Gi}

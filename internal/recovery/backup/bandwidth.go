@@ -21,18 +21,22 @@ func (c *creation) cloneLimits() []string {
 	return []string{fmt.Sprint("--clone-max-data-bandwidth=", mib), fmt.Sprint("--clone-max-network-bandwidth=", mib)}
 }
 
-// runLimited runs mariadb-backup, and keeps it to CreateConfig.Bandwidth by reading its output slowly.
+// limited returns a function that runs mariadb-backup within CreateConfig.Bandwidth, by reading its output slowly.
 //
 // The tool's own --throttle counts reads instead of bytes. With it, each small file would prolong the lock at the
 // end of the copy as much as 10 MiB.
-func (c *creation) runLimited(ctx context.Context, tool scratch.Command) error {
+func (c *creation) limited(ctx context.Context, tool scratch.Command) (run func() error, _ error) {
 	if c.Bandwidth == 0 {
-		return tool.Run(ctx)
+		return func() error { return tool.Run(ctx) }, nil
 	}
-	path, err := c.server.Program.Tool("mbstream")
+	mbstream, err := c.server.Program.Tool("mbstream")
 	if err != nil {
-		return fmt.Errorf("--copy-bandwidth: %w. Install the package mariadb-backup", err)
+		return nil, fmt.Errorf("--copy-bandwidth: %w. Install the package mariadb-backup", err)
 	}
+	return func() error { return c.stream(ctx, tool, mbstream) }, nil
+}
+
+func (c *creation) stream(ctx context.Context, tool scratch.Command, mbstream string) error {
 	if err := cmp.Or(os.Mkdir(c.server.DataDir, 0o700), tool.Owner.Take(c.server.DataDir)); err != nil {
 		return err
 	}
@@ -42,7 +46,7 @@ func (c *creation) runLimited(ctx context.Context, tool scratch.Command) error {
 	// With one thread for the data, the redo log gets every second turn.
 	tool.Args, tool.Stdout = append(slices.Clip(tool.Args), "--stream=mbstream", "--parallel=1"), to
 	unpack := scratch.Command{
-		Path: path, Owner: tool.Owner, Writable: tool.Writable, Args: []string{"-x", "-C", c.server.DataDir},
+		Path: mbstream, Owner: tool.Owner, Writable: tool.Writable, Args: []string{"-x", "-C", c.server.DataDir},
 		Stdin: pace.New(c.Bandwidth).Reader(ctx, from),
 	}
 	unpacked := make(chan struct{})

@@ -183,7 +183,11 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 	if err := checkReadable(ctx, run, d.state.Variables["datadir"]); err != nil {
 		return err
 	}
-	if err := c.watchCopy(d, func() error { return c.runLimited(ctx, run) }); err != nil {
+	copyIt, err := c.limited(ctx, run)
+	if err != nil {
+		return err
+	}
+	if err := c.watchCopy(d, copyIt); err != nil {
 		return err
 	}
 	c.Progress("preparing the copy", "", 0, 0)

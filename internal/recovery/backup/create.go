@@ -37,6 +37,10 @@ type CreateConfig struct {
 	Bandwidth uint64
 	// Wait limits each wait for the archive.
 	Wait time.Duration
+	// ResumeWithin lets Create upload a kept copy of up to this age, instead of a new one.
+	ResumeWithin time.Duration
+	// Unwanted reports whether the operator has cancelled the backup, so that its copy need not stay. It may be nil.
+	Unwanted func() bool
 	// Open reads the archive as it is now.
 	Open     func(context.Context) (*Archive, error)
 	Progress Progress
@@ -65,6 +69,9 @@ type creation struct {
 func Create(ctx context.Context, to *backups.Upload, cfg CreateConfig) (_ backups.Manifest, err error) {
 	c := &creation{CreateConfig: cfg, to: to}
 	defer c.close()
+	if k, found := c.takeRecent(ctx); found {
+		return c.upload(ctx, k)
+	}
 	if c.server.Program, err = scratch.Find(ctx, c.Mysqld); err != nil {
 		return backups.Manifest{}, err
 	}
@@ -272,7 +279,7 @@ func (c *creation) awaitArchive(ctx context.Context, judge func(*Archive) error)
 func (c *creation) openOrExplain(ctx context.Context) (*Archive, error) {
 	a, err := c.Open(ctx)
 	if errors.Is(err, recovery.ErrNoFiles) {
-		c.Progress(fmt.Sprintf("waiting for up to %s (--wait), because %v", c.Wait, err), "", 0, 0)
+		c.showWait(err)
 	}
 	return a, err
 }
@@ -285,10 +292,14 @@ func (c *creation) explained(judge func(*Archive) error) func(*Archive) error {
 		err := judge(a)
 		views++
 		if views == usualViews+1 && errors.Is(err, restore.ErrUnarchived) {
-			c.Progress(fmt.Sprintf("waiting for up to %s (--wait), because %v", c.Wait, err), "", 0, 0)
+			c.showWait(err)
 		}
 		return err
 	}
+}
+
+func (c *creation) showWait(cause error) {
+	c.Progress(fmt.Sprintf("waiting for up to %s (--wait), because %v", c.Wait, cause), "", 0, 0)
 }
 
 func (c *creation) closeArchive() error {

@@ -85,18 +85,24 @@ func (c *creation) keep() (k kept, err error) {
 	return k, errors.Join(err, f.Close())
 }
 
-// upload stores a kept copy. If that fails by itself, the copy stays.
+// upload stores a kept copy. The copy stays after a failure, a time limit or a shutdown.
 func (c *creation) upload(ctx context.Context, k kept) (backups.Manifest, error) {
 	m, err := c.to.Put(ctx, k.DataDir, k.Manifest, k.Details, func(done, all uint64) {
 		c.Progress("storing", "", done, all)
 	})
-	if err == nil || ctx.Err() != nil || vanishes(c.work.Path) {
+	if err == nil || c.Unwanted != nil && c.Unwanted() {
+		return m, err
+	}
+	if vanishes(c.work.Path) {
+		c.Warn("systemd removes the finished copy with the service's PrivateTmp. To keep such a copy for another " +
+			"upload, give the service a --work-dir: see docs/backup-schedule.md")
 		return m, err
 	}
 	c.work.Leave()
-	return m, fmt.Errorf("%w\nThe copy is not encrypted, and stays in %s until the next backup. To upload it, run "+
-		"`kingbus backup create --resume --work-dir %s` as the same user", err, k.DataDir,
-		input.Shell(filepath.Dir(c.work.Path)))
+	c.Warn(fmt.Sprintf("the copy is not encrypted, and stays in %s until the next backup. To upload it, run "+
+		"`kingbus backup create --resume --work-dir %s` as the same user", k.DataDir,
+		input.Shell(filepath.Dir(c.work.Path))))
+	return m, err
 }
 
 // vanishes reports whether a directory is in the PrivateTmp of a systemd service, which ends with this process.
@@ -165,6 +171,23 @@ func (c *creation) takeKept() (newest kept, err error) {
 			"failed run, as the same user, or make a new backup", parent)
 	}
 	return newest, err
+}
+
+// takeRecent is takeKept for a copy that is intact, and within ResumeWithin.
+func (c *creation) takeRecent(ctx context.Context) (_ kept, found bool) {
+	if c.ResumeWithin <= 0 {
+		return kept{}, false
+	}
+	k, err := c.takeKept()
+	if err == nil && time.Since(k.Manifest.Began) <= c.ResumeWithin {
+		c.Progress("resuming with the copy in "+k.DataDir, "", 0, 0)
+		if err = c.checkKept(ctx, k); err == nil {
+			return k, true
+		}
+		c.Warn(fmt.Sprintf("a new copy is needed: %v", Explain(err)))
+	}
+	c.work.Leave()
+	return kept{}, false
 }
 
 // Resume stores the copy of a Create whose upload has failed. Of the copy's settings, it uses only WorkDir.

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -29,7 +30,7 @@ func uploading(t *testing.T, work string) *creation {
 	return c
 }
 
-// failUpload makes a copy whose manifest the archive refuses.
+// failUpload makes a copy whose manifest the archive refuses. want is a part of the warning.
 func failUpload(ctx context.Context, t *testing.T, c *creation, want string) kept {
 	var err error
 	c.work, err = tempdir.New(c.WorkDir, scratch.DirPrefix)
@@ -39,8 +40,11 @@ func failUpload(ctx context.Context, t *testing.T, c *creation, want string) kep
 	writeFiles(t, c.server.DataDir, "ibdata1")
 	k, err := c.keep()
 	wantError(t, err, "")
+	var warning error
+	c.Warn = func(text string) { warning = errors.New(text) }
 	_, err = c.upload(ctx, k)
-	wantError(t, err, want)
+	wantError(t, err, "store the backup")
+	wantError(t, warning, want)
 	return k
 }
 
@@ -60,10 +64,12 @@ func TestKeptCopy(t *testing.T) {
 	}
 	interrupted, cancel := context.WithCancel(ctx)
 	cancel()
-	failUpload(interrupted, t, c, "store the backup")
+	c.Unwanted = func() bool { return true }
+	failUpload(interrupted, t, c, "")
 	left(0)
 
-	k := failUpload(ctx, t, c, "--resume --work-dir "+work)
+	c.Unwanted = nil // as after SIGTERM
+	k := failUpload(interrupted, t, c, "--resume --work-dir "+work)
 	wantError(t, scratch.Sweep(work), "")
 	other.removeKept()
 	left(1)
@@ -73,11 +79,23 @@ func TestKeptCopy(t *testing.T) {
 	wantError(t, os.Chmod(filepath.Dir(k.DataDir), 0o700), "")
 	writeFiles(t, k.DataDir, "ibtmp1")
 	resume(c, "its files have changed")
+	noRecent := func() {
+		t.Helper()
+		next := &creation{CreateConfig: c.CreateConfig, to: c.to}
+		defer next.close()
+		next.ResumeWithin, next.Progress = time.Hour, func(string, string, uint64, uint64) {}
+		if k, found := next.takeRecent(ctx); found {
+			t.Fatalf("%s would be uploaded", k.DataDir)
+		}
+	}
+	noRecent()
+	left(1)
 	c.removeKept()
 	left(0)
 
 	c.to.Began = time.Now().Add(-keptFor)
 	failUpload(ctx, t, c, "--resume")
+	noRecent()
 	other.removeKept()
 	left(0)
 }

@@ -31,6 +31,7 @@ volumeMounts:
 {{- fail "backup.enabled needs a bucket: set settings.archive to s3://BUCKET/PREFIX?region=NAME" }}
 {{- end }}
 {{- $from := required "backup.from is missing: name the MySQL servers to copy from" (join "," $backup.from) }}
+{{- $claim := dig "storage" "existingClaim" "" $backup }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -62,7 +63,8 @@ spec:
           {{- include "kingbus.pod" . | nindent 10 }}
           initContainers:
             - name: create
-              command: [kingbus, backup, create, --from, {{ quote $from }}, --password-file, /etc/kingbus-backup/backup.pw]
+              command: [kingbus, backup, create, --from, {{ quote $from }}, --password-file, /etc/kingbus-backup/backup.pw
+                {{- if $claim }}, --resume-within, 12h{{ end }}]
               args: {{ $backup.createArgs | default list | toStrings | toJson }}
               {{- include "kingbus.backupContainer" . | nindent 14 }}
           containers:
@@ -76,6 +78,9 @@ spec:
             - name: tmp
               emptyDir: {}
             - name: work
+              {{- if $claim }}
+              persistentVolumeClaim: {claimName: {{ quote $claim }}}
+              {{- else }}
               ephemeral:
                 volumeClaimTemplate:
                   spec:
@@ -84,4 +89,5 @@ spec:
                     storageClassName: {{ . }}
                     {{- end }}
                     resources: {requests: {storage: {{ dig "storage" "size" "100Gi" $backup }}}}
+              {{- end }}
 {{- end }}
