@@ -65,8 +65,7 @@ func (a *Archive) replay(
 		return nil, err
 	}
 	feed := a.binlog.Feed(l)
-	report, stop := watchReplay(show)
-	defer stop()
+	report := func(done, all uint64) { show("replaying", "transactions", done, all) }
 	err = s.On(ctx, func(c mysqlctl.Conn) (err error) {
 		doubts, err = to.Replay(ctx, c, feed.Replication, report)
 		return err

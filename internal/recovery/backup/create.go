@@ -176,7 +176,8 @@ func (c *creation) read(ctx context.Context) (err error) {
 	if err := s.Stop(ctx); err != nil {
 		return err
 	}
-	return c.verify(ctx)
+	m.Pages, err = verifyDirectory(ctx, c.server.DataDir, *m, c.Progress)
+	return err
 }
 
 // describe records the plugins, the keys and the events that a restore of the copy needs.

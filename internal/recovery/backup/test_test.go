@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
-
-	"kingbus/test/kit/bubble"
 )
 
 // TestNotCompared: a result names each table that it leaves out.
@@ -28,26 +25,4 @@ func TestNotCompared(t *testing.T) {
 	if text := got.Outcome(); !strings.Contains(text, `1 of 2 tables equal, 3 left out (--ignore-table "tmp.*,`) {
 		t.Error(text)
 	}
-}
-
-// TestStalledReplay: a replay that stands still says so, also if its server does not reply.
-func TestStalledReplay(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var shown []string
-		report, stop := watchReplay(func(step, _ string, _, _ uint64) {
-			step, _, _ = strings.Cut(strings.TrimPrefix(step, "the replay has finished no transaction "), ".")
-			shown = append(shown, step)
-		})
-		report(1, 9)
-		time.Sleep(30 * time.Second)
-		report(1, 9)
-		time.Sleep(2 * time.Minute)
-		report(2, 9)
-		stop()
-		time.Sleep(time.Hour)
-		const want = "replaying|for 1m0s, with 8 left|for 2m0s, with 8 left|replaying"
-		if got := strings.Join(shown, "|"); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	})
 }

@@ -59,12 +59,6 @@ func checkTables(ctx context.Context, c mysqlctl.Conn, show Progress) error {
 	return nil
 }
 
-// verify verifies the pages of the copy, which has been shut down.
-func (c *creation) verify(ctx context.Context) (err error) {
-	c.manifest.Pages, err = verifyDirectory(ctx, c.server.DataDir, c.manifest, c.Progress)
-	return err
-}
-
 // explainCorrupt adds the next step to an error about corrupt data in a copy.
 func (c *creation) explainCorrupt(err error) error {
 	if !isCorruptData(err) {

@@ -30,10 +30,25 @@ func (s *Store) Get(ctx context.Context, m Manifest, dir string, report Progress
 
 // Verify reads a backup and its details back, with all checks of Get. It writes nothing.
 func (s *Store) Verify(ctx context.Context, m Manifest, report Progress) error {
+	return s.VerifyFiles(ctx, m, func(string, io.Reader) error { return nil }, report)
+}
+
+// VerifyFiles is Verify, and also passes each file to a function, by its path in the data directory. The function
+// need not read the file to its end.
+func (s *Store) VerifyFiles(
+	ctx context.Context, m Manifest, each func(name string, r io.Reader) error, report Progress,
+) error {
 	if _, err := s.Details(ctx, m); err != nil {
 		return err
 	}
-	return s.read(ctx, m, discard, report)
+	return s.read(ctx, m, func(e entry, r io.Reader) error {
+		if !e.mode.IsDir() {
+			if err := each(e.name, r); err != nil {
+				return err
+			}
+		}
+		return discard(e, r)
+	}, report)
 }
 
 // Details returns the encrypted part of a backup's description.

@@ -97,6 +97,9 @@ func (u *Upload) Close() { u.release() }
 // Archive returns the URL of the archive.
 func (u *Upload) Archive() string { return u.store.archive.Store.String() }
 
+// Encrypted reports whether the backup will be encrypted.
+func (u *Upload) Encrypted() bool { return len(u.store.keys()) > 0 }
+
 // Cancel is Close after a failure. If nothing was uploaded, the backup is then no longer shown as unfinished.
 func (u *Upload) Cancel(ctx context.Context) {
 	u.Close()
@@ -146,11 +149,11 @@ func (u *Upload) put(ctx context.Context, dir string, m *Manifest, d Details, re
 		return err
 	}
 	// The leader removes the pieces of an upload that stood still for a day.
-	found, err := s.directories(ctx, objectName(m.ID, ""))
+	found, err := s.directory(ctx, m.ID)
 	if err != nil {
 		return err
 	}
-	if lost := found[m.ID].missing(*m); len(lost) > 0 {
+	if lost := found.missing(*m); len(lost) > 0 {
 		return fmt.Errorf("%s was removed during the upload: make the backup again", lost[0])
 	}
 	m.Ended = time.Now().UTC()
