@@ -76,13 +76,23 @@ func (c *creation) watchCopy(d *donor, run func() error) error {
 		case <-time.After(time.Second + 10*time.Since(began)):
 		case err := <-ended:
 			if err != nil {
-				return fmt.Errorf("copy %s: %w\nIf a failover, a switchover or a restart has ended the copy, run the "+
-					"command again", d.Name, err)
+				return fmt.Errorf("copy %s: %w%s", d.Name, err, adviceAfterCopy(err))
 			}
 			c.Progress(step, "", all, all)
 			return nil
 		}
 	}
+}
+
+// adviceAfterCopy returns the next step after a failed copy, unless the error has one.
+func adviceAfterCopy(err error) string {
+	switch {
+	case errors.Is(err, scratch.ErrDiskFull):
+		return ""
+	case strings.Contains(err.Error(), "No space left on device"): // CLONE does not log that
+		return "\nFree some space, or give another --work-dir"
+	}
+	return "\nIf a failover, a switchover or a restart has ended the copy, run the command again"
 }
 
 // sizeOfFiles adds up the files with one of some suffixes. It leaves out those that it cannot see.

@@ -17,6 +17,7 @@ type Patience struct {
 
 	mu     sync.Mutex
 	told   time.Time // zero unless the last line was about a wait
+	began  time.Time // of the outage that was told
 	gaveUp time.Time
 	// hadFiles is for a directory, which a command opens several times.
 	hadFiles atomic.Bool
@@ -55,9 +56,12 @@ func (p *Patience) Waits(since time.Time, err error) bool {
 		p.gaveUp = time.Now()
 		return false
 	case failed >= tellAfter && time.Since(p.told) >= tellEvery:
+		if time.Since(p.told) > windUp || since.Before(p.began) {
+			p.began = since
+		}
 		p.told = time.Now()
 		p.Tell(fmt.Sprintf("the store has failed for %s; waiting for up to %s (--store-wait): %v",
-			failed.Round(time.Second), p.Limit, err))
+			time.Since(p.began).Round(time.Second), p.Limit, err))
 	}
 	return true
 }

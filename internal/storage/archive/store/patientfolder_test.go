@@ -110,3 +110,19 @@ func TestSoftMount(t *testing.T) {
 		}
 	})
 }
+
+// A request that begins during an outage does not make it look shorter.
+func TestToldDuration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began, told := halfAnHour(), time.Now(), ""
+		p.Tell = func(text string) { told = text }
+		time.Sleep(9 * time.Minute)
+		p.Waits(began, syscall.EIO)
+		later := time.Now()
+		time.Sleep(time.Minute)
+		p.Waits(later, syscall.EIO)
+		if !strings.Contains(told, "failed for 10m0s") {
+			t.Error(told)
+		}
+	})
+}
