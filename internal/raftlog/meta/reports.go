@@ -1,12 +1,14 @@
 package meta
 
 import (
+	"bytes"
 	"encoding/json"
 	"maps"
 	"reflect"
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/base/formats"
@@ -117,6 +119,14 @@ func (r *Reports) now() time.Time {
 type Section[T any] struct {
 	reports *Reports
 	name    string
+	shared  *atomic.Pointer[decoded[T]] // see Shared
+}
+
+// decoded is a value, and its text in a report.
+type decoded[T any] struct {
+	text  json.RawMessage
+	value T
+	ok    bool
 }
 
 // NewSection returns the section with a name. To report something in it, call Report. It panics
@@ -125,7 +135,27 @@ func NewSection[T any](r *Reports, name string) Section[T] {
 	if err := formats.Check(formats.Report, name); err != nil {
 		panic(err)
 	}
-	return Section[T]{r, name}
+	return Section[T]{reports: r, name: name}
+}
+
+// Shared returns the section with a cache of the last value of Of and All. It is for a section that one node
+// reports, and that is read often. Callers must not change the values.
+func (s Section[T]) Shared() Section[T] {
+	s.shared = new(atomic.Pointer[decoded[T]])
+	return s
+}
+
+func (s Section[T]) decode(text json.RawMessage) (T, bool) {
+	if s.shared == nil {
+		return decode[T](text)
+	}
+	d := s.shared.Load()
+	if d == nil || !bytes.Equal(d.text, text) {
+		d = &decoded[T]{text: text}
+		d.value, d.ok = decode[T](text)
+		s.shared.Store(d)
+	}
+	return d.value, d.ok
 }
 
 // Report adds the section to the reports of this node. own returns the present value, and must not
@@ -158,7 +188,7 @@ func with[V any](m map[string]V, name string, value V) map[string]V {
 // Of returns what a node reports now. ok is false if it reports nothing.
 func (s Section[T]) Of(node string) (value T, ok bool) {
 	if last := s.last(node); s.reports.fresh(last) {
-		return decode[T](last.value)
+		return s.decode(last.value)
 	}
 	return value, false
 }
