@@ -22,7 +22,7 @@ type LifeCheck struct {
 // errAnswers is returned for a source that kingbus cannot follow, but that answers at its managed address.
 var errAnswers = errors.New("the source is not replaced")
 
-// noteAnswer puts the result of alive into this node's report. An answer counts until the link is back,
+// noteAnswer puts the result of Alive into this node's report. An answer counts until the link is back,
 // and at most for fleet.SlowTime, because nothing asks the source once this node no longer leads.
 func (m *Monitor) noteAnswer(source mysqlctl.Server, answers bool) {
 	m.update(source.UUID, func(r *watchReport) { r.Answers, m.answered = answers, time.Now() })

@@ -88,7 +88,7 @@ type watchReport struct {
 	Unimported string `json:"unimported,omitempty"`
 	// Stalled is that of verdict.Facts. Only the leader sets it.
 	Stalled bool `json:"stalled,omitempty"`
-	// Silent is Link.silent. Only the leader sets it.
+	// Silent is Link.Silent. Only the leader sets it.
 	Silent bool `json:"silent,omitempty"`
 	// Answers means that the source answers at its managed address, while a majority cannot follow it. Only
 	// the leader sets it.
@@ -223,7 +223,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	source, managed := m.fleet.LastSource()
 	seen := m.seen(source.UUID) // before the settings: a shutdown leaves the reports when it is stored
 	now, st := m.fleet.Now(), m.fleet.Stream.Status()
-	last, _ := now.Unattended() // the Runner logs the error
+	last, _ := now.Unattended() // the leader logs the error
 	f := verdict.Facts{
 		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,
 		AcceptLoss: values.FailoverAcceptLoss, Linked: link.Followed, Stopped: link.Stopped,

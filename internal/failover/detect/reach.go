@@ -23,7 +23,7 @@ import (
 //     moveEvery. That limit does not apply if only a standby session reaches the source.
 //
 // If the source's side has closed the link without a word, the leader asks at once, because the source
-// may have been killed: see evidence.
+// may have been killed: see Evidence.
 //
 // While the leader hears from the source, no other node checks it.
 const (

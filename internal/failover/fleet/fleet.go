@@ -99,7 +99,7 @@ func (f *Fleet) Replica(name string) (mysqlctl.Server, error) {
 	return s, err
 }
 
-// IdleReplica is replica, but returns ErrBusy during a switch. It asks a majority of the nodes.
+// IdleReplica is Replica, but returns ErrBusy during a switch. It asks a majority of the nodes.
 func (f *Fleet) IdleReplica(ctx context.Context, name string) (mysqlctl.Server, error) {
 	if err := f.Idle(ctx); err != nil {
 		return mysqlctl.Server{}, err

@@ -78,7 +78,7 @@ func (f *Fleet) Resync(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Ser
 	return f.Resync(ctx, c, server) // another node was quicker, and there may be a newer record
 }
 
-// ResyncNow is resync with a login, which only a server with a record gets.
+// ResyncNow is Resync with a login, which only a server with a record gets.
 func (f *Fleet) ResyncNow(ctx context.Context, s mysqlctl.Server) error {
 	if !f.Now().SkipsSyncs(s.UUID) {
 		return nil

@@ -30,7 +30,7 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 	if link := f.Host.Link(); !link.Followed || link.Silent() { // the result must not wait for a lost source
 		ofSource = 0
 	}
-	list, _ := r.lookAll(ctx, ofSource, replicaParts) // the Runner logs the error
+	list, _ := r.lookAll(ctx, ofSource, replicaParts) // the leader logs the error
 	r.judgeAll(ctx, list)
 	_ = r.rememberShutOut(ctx, list, source.Name) // the next survey tries again
 	var replicas []Listed
@@ -57,7 +57,7 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 	}
 	switch {
 	case mode == variable.FailoverFollow:
-		_, s.None, _ = f.promoted(ctx) // the Runner logs the error
+		_, s.None, _ = f.promoted(ctx) // the leader logs the error
 	case err != nil:
 		s.None = strings.ReplaceAll(err.Error(), "\n", "; ")
 		if s.Likely != nil && mode == variable.FailoverAuto {

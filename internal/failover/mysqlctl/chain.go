@@ -51,10 +51,10 @@ type Source struct {
 	Remember func(context.Context, Chain) error
 }
 
-// tendChain reports whether the channels of the source allow that it accepts writes. decided means that an
+// checkChain reports whether the channels of the source allow that it accepts writes. decided means that an
 // operator has made it read-only. A channel from one of the nodes comes from a late statement of a former
-// leader, and tendChain removes it.
-func (c Conn) tendChain(
+// leader, and checkChain removes it.
+func (c Conn) checkChain(
 	ctx context.Context, src Source, decided bool, allowed func(context.Context) error,
 ) (writable bool, err error) {
 	st, err := instance.Need(ctx, c, instance.Role|instance.Channels)

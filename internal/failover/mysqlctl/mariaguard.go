@@ -119,7 +119,7 @@ func (c Conn) mariaReopen(
 	}
 	closed := instance.IsOn(v["read_only"])
 	decided := closed && changed > 0 && changed%2 == 0 // by an operator
-	writable, err := c.tendChain(ctx, src, decided, allowed)
+	writable, err := c.checkChain(ctx, src, decided, allowed)
 	switch {
 	case err != nil || decided || !writable:
 		return false, err

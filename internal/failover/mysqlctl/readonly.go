@@ -96,7 +96,7 @@ func (c Conn) Reopen(ctx context.Context, src Source, allowed func(context.Conte
 	}
 	// The Health Monitor of MySQL 26.10 makes a server read-only if its disk is nearly full.
 	closed, decided := v["read_only"] == "1", v["decided"] != "0" || v["monitor"] == "ON"
-	writable, err := c.tendChain(ctx, src, closed && decided, allowed)
+	writable, err := c.checkChain(ctx, src, closed && decided, allowed)
 	if err != nil {
 		return false, err
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // kingbus_failover_limit ends a crash loop. Only an operator resets the count: with a switch, or with a rejoin
-// (Store.attend).
+// (Store.Attend).
 
 // FailoverWindow is how long an automatic failover counts.
 const FailoverWindow = time.Hour
@@ -24,7 +24,7 @@ type storedFailovers struct {
 
 // countedFailovers returns the times of the automatic failovers that count for the limit.
 func (r *Roster) countedFailovers(now time.Time) []time.Time {
-	last, _ := r.Unattended() // the Runner logs the error
+	last, _ := r.Unattended() // the leader logs the error
 	if last == nil || !last.Automatic {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (s *Store) Attend(ctx context.Context) error {
 	return s.Put(ctx, attendedKey, meta.Encode(last.ID))
 }
 
-// Unattended returns the last switch. After attend, it is no longer marked as automatic.
+// Unattended returns the last switch. After Attend, it is no longer marked as automatic.
 func (r *Roster) Unattended() (*Switch, error) {
 	last, err := r.Switch()
 	if last != nil && r.attended.is(last) {

@@ -18,7 +18,7 @@ import (
 )
 
 // Emergency leads applications to the source while the cluster has no majority. It belongs to one node, and
-// lasts until that node has told a leader. emergencyend.go has the part of the leader.
+// lasts until that node has told a leader. Package detect has the part of the leader.
 type Emergency struct {
 	cfg   EmergencyConfig
 	fleet *fleet.Fleet

@@ -63,7 +63,7 @@ func (w *world) playRejoins(ctx context.Context, mode string, scenes []func(cont
 		source := w.repair(ctx)
 		if w.good() {
 			w.log.Info("scene", "number", i)
-			time.Sleep(3 * monitorEvery) // a lapse ends
+			time.Sleep(3 * monitorEvery) // kingbus catches up after a bypass
 			scene(ctx, source)
 		}
 	}

@@ -198,7 +198,7 @@ func (r *Runner) left(sw *roster.Switch) time.Duration {
 }
 
 // still returns an error if the switch has made progress without this node, or if another node
-// leads. Like unchanged, it asks a majority of the nodes. A leader that was replaced learns that
+// leads. It asks a majority of the nodes. A leader that was replaced learns that
 // before it gets the answer.
 func (r *Runner) still(sw *roster.Switch) func(context.Context) error {
 	return func(ctx context.Context) error {

@@ -17,7 +17,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 )
 
-// This file decides when the new server of a failover skips syncs. unsynced.go has the record of that.
+// This file decides when the new server of a failover skips syncs. roster.Unsynced is the record of that.
 
 // A server skips syncs if it still lacks skipBacklog transactions after skipAfter. With fewer, the final syncs
 // would cost more than is saved.

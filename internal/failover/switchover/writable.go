@@ -8,7 +8,6 @@ import (
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/rejoin"
-	"kingbus/internal/failover/roster"
 )
 
 // fenceFormer fences the servers that a switch could not fence, as soon as they answer again. Such a
@@ -50,24 +49,6 @@ func (u *upkeep) shut(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, r
 		}
 	}
 	return err
-}
-
-// promotedEvery is the time between two looks for a server that another tool has promoted.
-const promotedEvery = time.Second
-
-// followPromoted follows the server that another tool has promoted, once it was seen twice in a row.
-func (u *upkeep) followPromoted(ctx context.Context, _ uint64) (done bool) {
-	last := u.seen
-	var err error
-	if u.seen, err = u.fleet.Promoted(ctx); err != nil || u.seen == "" || u.seen != last {
-		return true
-	}
-	want := roster.Switch{To: last, Promoted: true, Automatic: true, Seconds: roster.FailoverTime.Seconds()}
-	if _, err := NewCommands(u.fleet).Start(ctx, want, u.now()); err != nil && ctx.Err() == nil {
-		u.log.Warn("cannot follow the promoted server yet", "server", last, "error", err)
-	}
-	u.seen = ""
-	return true
 }
 
 // reopenSource makes the source writable after a restart of the source, when kingbus follows it again. See
