@@ -17,6 +17,7 @@ func TestHarmless(t *testing.T) {
 	for _, tc := range []struct{ sql, reason string }{
 		{"FLUSH PRIVILEGES", ""},
 		{"/* a tool */ flush privileges; ANALYZE TABLE d.t; OPTIMIZE TABLE d.t", ""},
+		{"/* migration */ ALTER TABLE d.t COMMENT '/* old */ repair later'", "ALTER TABLE"},
 		{"TRUNCATE TABLE d.t", "TRUNCATE"},
 		{"INSERT INTO d.t VALUES (1)", "an event of the type Table_map"},
 		{"FLUSH PRIVILEGES; CREATE TABLE d.flush (a INT)", "CREATE TABLE"},

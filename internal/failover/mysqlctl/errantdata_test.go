@@ -15,8 +15,10 @@ func TestObstacleHasNoData(t *testing.T) {
 	for statement, want := range map[string]string{
 		"UPDATE shop.cards SET number = 'a-secret'":             "of the type UPDATE;",
 		"/* secret */ create\n user u IDENTIFIED BY 'a-secret'": "of the type CREATE USER;",
-		"DROP secret": "of the type DROP;",
-		"secret":      "a statement that may change data;",
+		"ANALYZE UPDATE secret SET v = 2":                       "a statement that may change data;",
+		"/*M! DROP TABLE */ flush , secret":                     "of the type DROP TABLE;",
+		"DROP secret":                                           "of the type DROP;",
+		"secret":                                                "a statement that may change data;",
 	} {
 		w := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 2, Checksum: binlog.ChecksumCRC32}}
 		file := w.Begin([]byte(binlog.Magic), "binlog.000001")

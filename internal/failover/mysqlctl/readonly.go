@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/storage/scan"
 )
 
 // Every managed server starts read-only, because kingbus persists this setting. So if a lost source
@@ -162,7 +163,7 @@ func (c Conn) longestWrite(ctx context.Context) string {
 		return ""
 	}
 	return fmt.Sprintf("; the oldest statement that may write is that of connection %s, %s@%s: %s",
-		v["id"], v["user"], v["host"], describeStatement([]byte(v["statement"])))
+		v["id"], v["user"], v["host"], describeStatement(&scan.Statement{Text: v["statement"]}))
 }
 
 // Executed returns the executed transactions.

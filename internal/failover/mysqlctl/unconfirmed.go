@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/storage/scan"
 )
 
 // Contents is what a binlog file with errant transactions shows about them.
@@ -23,6 +24,7 @@ type Contents struct {
 	Size int
 
 	sessions map[uint32]bool
+	server   string // its version
 }
 
 // ReadContents reads the output of Client.CopyTransactions. Its memory does not grow with the transactions.
@@ -57,7 +59,7 @@ func (c *Contents) next(in *bufio.Reader, checksum *binlog.Checksum) error {
 	switch h.Type {
 	case binlog.TypeFormatDescription:
 		format, bad := binlog.ParseFormatDescription(head)
-		*checksum, err = format.Checksum, bad
+		*checksum, c.server, err = format.Checksum, format.ServerVersion, bad
 	case binlog.TypeTransactionPayload:
 		err = c.addPayload(event, *checksum)
 	default:
@@ -102,7 +104,7 @@ func (c *Contents) add(head []byte, checksum binlog.Checksum) {
 		case text == "BEGIN":
 			session = q.Thread
 		case text != "COMMIT" && !strings.HasPrefix(text, "SAVEPOINT "):
-			c.Statement = cmp.Or(c.Statement, CheckHarmless(text))
+			c.Statement = cmp.Or(c.Statement, CheckHarmless(new(scan.StatementOf(&q, c.server))))
 		}
 	}
 	c.RepeatsSession = c.RepeatsSession || session != 0 && c.sessions[session]

@@ -1,38 +1,49 @@
 package instance
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/version"
 )
 
 // This file has the settings with which a server stops logins that have the right password.
 
-var (
-	// readingStatement matches the beginning of a statement that writes nothing by itself.
-	readingStatement = regexp.MustCompile(`(?is)^\s*(?:$|(?:SET|USE|DO|SELECT)\b)`)
-	// hiddenWrite matches what makes such a statement write.
-	hiddenWrite = regexp.MustCompile(`(?i)^\s*SET\s+(?:STATEMENT|PASSWORD|DEFAULT)\b|\bNEXT\s+VALUE\b`)
-	// functionCall matches the name of a called function.
-	functionCall = regexp.MustCompile("([\\w$.`\"[:^ascii:]]+)\\s*\\(")
-	// readingFunctions are the built-in functions and operators that are usual in init_connect.
-	readingFunctions = strings.Fields("and cast coalesce concat concat_ws connection_id convert current_user " +
-		"database if ifnull in left lower not now or replace session_user substring substring_index upper user")
-)
+// readingFunctions are the built-in functions and operators that are usual in init_connect.
+var readingFunctions = strings.Fields("and cast coalesce concat concat_ws connection_id convert current_user " +
+	"database if ifnull in left lower not now or replace session_user substring substring_index upper user")
 
 // WritesAtLogin reports whether init_connect may write, as a login audit does. A procedure or an unknown
 // function counts as a write.
 func (s State) WritesAtLogin() bool {
-	for statement := range strings.SplitSeq(s.Variables["init_connect"], ";") {
-		if !readingStatement.MatchString(statement) || hiddenWrite.MatchString(statement) {
+	modes := strings.Split(s.Variables["sql_mode"], ",")
+	d := lexer.Dialect{
+		ANSIQuotes:         slices.Contains(modes, "ANSI_QUOTES"),
+		NoBackslashEscapes: slices.Contains(modes, "NO_BACKSLASH_ESCAPES"),
+	}
+	tokens := d.AllTokens(s.Variables["init_connect"], s.MariaDB(), lexer.MaxTokens)
+	if tokens[len(tokens)-1].Kind != lexer.EOF {
+		return true
+	}
+	for c := (lexer.Cursor{Tokens: tokens}); c.Tok().Kind != lexer.EOF; {
+		if !c.AcceptOp(";") && mayWrite(&c) {
 			return true
 		}
-		for _, call := range functionCall.FindAllStringSubmatch(statement, -1) {
-			if !slices.Contains(readingFunctions, strings.ToLower(call[1])) {
-				return true
-			}
+	}
+	return false
+}
+
+// mayWrite reads one statement, and reports whether it may write.
+func mayWrite(c *lexer.Cursor) bool {
+	if c.Accept("SET STATEMENT", "SET PASSWORD", "SET DEFAULT") || !c.Accept("SET", "USE", "DO", "SELECT") {
+		return true
+	}
+	for ; c.Tok().Kind != lexer.EOF && !c.IsOp(0, ";"); c.Next() {
+		qualified := c.AcceptOp(".")
+		calls := c.Tok().Kind != lexer.Op && c.IsOp(1, "(")
+		if calls && (qualified || !c.IsWord(0, readingFunctions...)) || c.Accept("NEXT VALUE") {
+			return true
 		}
 	}
 	return false

@@ -17,6 +17,8 @@ func TestWritesAtLogin(t *testing.T) {
 		"CALL audit.login":                           true,
 		"SET @id = audit.user()":                     true,
 		"SELECT `log`(1) INTO @id":                   true,
+		"DO audit.log/* who */()":                    true,
+		"/* names */ SET @a = 'x; f(1)'":             false,
 		"DO prüf()":                                  true,
 		"/* audit */ REPLACE audit.t VALUES (1)":     true,
 		"SET STATEMENT a = 1 FOR DELETE FROM a.seen": true,

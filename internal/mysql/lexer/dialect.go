@@ -44,6 +44,16 @@ func (d Dialect) Version() (number int, maria bool) {
 // too many.
 func (d Dialect) Tokens(text string, limit int) []Token { return d.lexer(text).tokenize(limit) }
 
+// AllTokens is Tokens with the content of all version comments. If mariaDB is true, that includes the comments that
+// only MariaDB executes.
+func (d Dialect) AllTokens(text string, mariaDB bool, limit int) []Token {
+	if mariaDB {
+		text = strings.ReplaceAll(text, "/*M!", " /*!") // the offsets stay
+	}
+	d.Server = "99.99.99"
+	return d.Tokens(text, limit)
+}
+
 // Limits for the text of a client. The error is 1235 if they are exceeded.
 const (
 	MaxTokens     = 50_000 // tokens in a statement: tools lock all tables at once

@@ -3,7 +3,6 @@ package undo
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -107,8 +106,6 @@ func harmlessDDL(e scan.Effect) bool {
 	return e.Alter != nil && !e.Removes && len(e.Alter.Redefined) == 0
 }
 
-var addsCheck = regexp.MustCompile(`(?i)\bCHECK\s*\(`)
-
 // altered handles DDL or TRUNCATE for a table with earlier changes to undo.
 func (c *collector) altered(t *table, s *scan.Statement, effect scan.Effect) error {
 	if effect.Alter == nil {
@@ -124,7 +121,7 @@ func (c *collector) altered(t *table, s *scan.Statement, effect scan.Effect) err
 				"%s: %.100q", t, name, c.txName(), s.Masked())
 		}
 	}
-	if c.mariaDB && !c.req.PlainSQL && addsCheck.MatchString(s.Text) {
+	if c.mariaDB && !c.req.PlainSQL && effect.AddsCheck {
 		c.warn("%s has added a CHECK constraint to %s since: %.100q. The old rows may violate it, and MariaDB "+
 			"checks them only with --plain-sql", c.txName(), t, s.Masked())
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"regexp"
 	"slices"
 
 	"kingbus/internal/mysql/binlog"
@@ -219,9 +218,6 @@ func (c *collector) outcome() error {
 	return nil
 }
 
-// dropsForeignKey matches statements after which a foreign key may be missing in the definitions.
-var dropsForeignKey = regexp.MustCompile(`(?i)\bDROP\s+(FOREIGN|CONSTRAINT)\b`)
-
 // query handles a statement.
 func (c *collector) query(s *scan.Statement) error {
 	effect := s.Effect()
@@ -260,7 +256,7 @@ func (c *collector) query(s *scan.Statement) error {
 			return err
 		}
 	}
-	if effect.Kind == scan.DDL && c.mayCascade && dropsForeignKey.MatchString(s.Text) {
+	if c.mayCascade && effect.DropsConstraint {
 		const text = "%s has dropped a constraint since: %.100q. If that was a cascading foreign key, the binlog " +
 			"lacks the rows that it has changed"
 		if !c.req.IgnoreCascades {

@@ -17,10 +17,10 @@ func (c *collector) needs(f *scan.Frame) bool {
 		}
 	}
 	for s := range f.Statements() {
-		if c.copier != nil || dropsForeignKey.MatchString(s.Text) {
+		effect := s.Effect()
+		if c.copier != nil || effect.DropsConstraint {
 			return true
 		}
-		effect := s.Effect()
 		for name := range c.tables {
 			if effect.Touches(name.Schema, name.Table) {
 				return true

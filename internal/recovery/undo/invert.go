@@ -27,7 +27,7 @@ type Inverse struct {
 // inversion is the state of Invert.
 type inversion struct {
 	Inverse
-	harmless func(statement string) error
+	harmless func(*scan.Statement) error
 }
 
 // TooLarge is a Refusal for a lack of memory.
@@ -40,7 +40,7 @@ var errNoRows = errors.New("the transactions change no rows")
 // Invert returns the inverse of all transactions in the binlog. Unlike Run, it leaves nothing out: it returns a
 // *Refusal unless the inverse is exact. harmless returns nil for a logged statement that needs no inverse, and
 // otherwise a description of it. Refusal.Why has neither statements nor values.
-func (u *Undoer) Invert(ctx context.Context, harmless func(statement string) error) (Inverse, error) {
+func (u *Undoer) Invert(ctx context.Context, harmless func(*scan.Statement) error) (Inverse, error) {
 	j := u.newJob(Request{}, func(Line) error { return nil })
 	j.inversion = &inversion{harmless: harmless}
 	switch err := j.run(ctx); {
@@ -116,7 +116,7 @@ func (j *job) checkInvertible(in *scan.Reader, tx *scan.Transaction) (hasRows bo
 		case err != nil:
 			return false, err
 		case e.Statement != nil && !e.Statement.Comment:
-			if err := j.inversion.harmless(e.Statement.Text); err != nil {
+			if err := j.inversion.harmless(e.Statement); err != nil {
 				return false, j.refuse("%s has %v, so the binlog lacks the old data", tx.GTID, err)
 			}
 		case e.Header.Type == binlog.TypeIncident || e.Header.Type == binlog.TypeMariaPartialRowData:

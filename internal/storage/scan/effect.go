@@ -39,6 +39,8 @@ type Effect struct {
 	Removes bool
 	// Drops means that it removes all rows of its Tables: TRUNCATE, DROP, and CREATE OR REPLACE.
 	Drops bool
+	// DropsConstraint means that ALTER TABLE drops what may be a foreign key. AddsCheck means that it adds a CHECK.
+	DropsConstraint, AddsCheck bool
 	// Unknown means that the statement was not understood, and may change any table.
 	Unknown bool
 	// Alter is nil unless the statement is DDL that is known to keep the columns of its tables.
@@ -78,13 +80,19 @@ type parser struct {
 	whole  bool // Tokens has the whole statement
 }
 
-func (s *Statement) parse(limit int) *parser {
+// parser returns a parser at the first of up to limit tokens.
+func (s *Statement) parser(limit int) *parser {
 	tokens := lex(s.Text, s.dialect, version.IsMariaDB(s.dialect.Server), limit)
 	p := &parser{schema: s.Schema, whole: !s.Cut && tokens[len(tokens)-1].Kind == lexer.EOF}
 	tokens = slices.DeleteFunc(qualify(s.Text, tokens), func(t lexer.Token) bool {
 		return t.Kind == lexer.Bad || s.Cut && t.End == len(s.Text) // the last token may be incomplete
 	})
 	p.Cursor = lexer.Cursor{Text: s.Text, Tokens: append(tokens, lexer.Token{})}
+	return p
+}
+
+func (s *Statement) parse(limit int) *parser {
+	p := s.parser(limit)
 	p.statement()
 	if !p.whole && p.Look(1).Kind == lexer.EOF { // the tokens that are missing may have mattered
 		p.Unknown = true
@@ -258,6 +266,10 @@ func (p *parser) furtherTables(verb string) {
 		case p.Accept("DROP PARTITION", "TRUNCATE PARTITION", "EXCHANGE PARTITION", "CONVERT PARTITION",
 			"DISCARD TABLESPACE", "DISCARD PARTITION", "DROP SYSTEM VERSIONING"):
 			p.Removes = true
+		case p.Accept("DROP FOREIGN", "DROP CONSTRAINT"):
+			p.DropsConstraint = true
+		case p.IsOp(1, "(") && p.Accept("CHECK"):
+			p.AddsCheck = true
 		case verb == "ALTER" && p.Accept("RENAME COLUMN", "RENAME INDEX", "RENAME KEY"):
 		case verb == "ALTER" && p.Accept("RENAME TO", "RENAME AS", "RENAME", "TABLE"): // TABLE: for a partition
 			p.AcceptOp("=")

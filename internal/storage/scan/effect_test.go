@@ -109,6 +109,9 @@ func FuzzEffect(f *testing.F) {
 		whole := Statement{Schema: "d", Text: text}
 		head := Statement{Schema: "d", Text: text[:min(len(text), int(cut))], Cut: true}
 		whole.Masked()
+		whole.Harmless()
+		whole.Emptied()
+		whole.Type()
 		whole.Unrepeatable(false)
 		all, some := whole.Effect(), head.Effect()
 		for _, n := range all.Tables {

@@ -31,6 +31,16 @@ type Statement struct {
 	dialect lexer.Dialect
 }
 
+// StatementOf returns the statement of a QUERY event. server is the version in the file's FORMAT_DESCRIPTION.
+func StatementOf(q *binlog.Query, server string) Statement {
+	text := q.Text[:min(len(q.Text), maxStatement)]
+	mode, collation := q.Session()
+	return Statement{
+		Schema: string(q.Schema), Text: inUTF8(text, collation), Cut: len(text) < q.TextLength,
+		SystemZone: string(q.TimeZone()) == "SYSTEM", dialect: dialectOf(mode, server),
+	}
+}
+
 // Masked returns the text without passwords and their hashes.
 func (s *Statement) Masked() string { return hideSecrets(s.Text, s.dialect) }
 
@@ -53,12 +63,7 @@ func (r *Reader) query(e *Event) error {
 	case rows.IsSavepoint(text):
 		return r.savepoint(text)
 	default:
-		text = text[:min(len(text), maxStatement)]
-		mode, collation := q.Session()
-		r.statement = Statement{
-			Schema: string(q.Schema), Text: inUTF8(text, collation), Cut: len(text) < q.TextLength,
-			SystemZone: string(q.TimeZone()) == "SYSTEM", dialect: dialectOf(mode, r.server),
-		}
+		r.statement = StatementOf(&q, r.server)
 		e.Statement = &r.statement
 	}
 	return nil

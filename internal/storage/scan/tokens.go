@@ -6,18 +6,10 @@ import (
 	"kingbus/internal/mysql/lexer"
 )
 
-// anyVersion makes the lexer read the content of all version comments. In its binlog, a server has
-// turned those that it has not executed into ordinary comments.
-const anyVersion = "99.99.99"
-
-// lex returns up to limit+1 tokens of a statement in the binlog. If mariaDB is true, they include the
-// content of the comments that only MariaDB executes.
+// lex returns up to limit+1 tokens of a statement in the binlog. There, a server has turned the version comments
+// that it has not executed into ordinary comments.
 func lex(text string, d lexer.Dialect, mariaDB bool, limit int) []lexer.Token {
-	if mariaDB {
-		text = strings.ReplaceAll(text, "/*M!", " /*!") // the offsets stay
-	}
-	d.Server = anyVersion
-	return d.Tokens(text, limit)
+	return d.AllTokens(text, mariaDB, limit)
 }
 
 // qualify marks the parts of qualified names as Quoted. Next to a dot, a server takes no word for a

@@ -1,0 +1,75 @@
+package scan
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestHarmless(t *testing.T) {
+	for text, want := range map[string]bool{
+		"COMMIT":                        true,
+		"/* a tool */ flush privileges": true,
+		"-- a tool\nANALYZE/**/TABLE t": true,
+		"OPTIMIZE TABLES a, b":          true,
+		"REPAIR TABLE`t`":               true,
+		"FLUSH /*!40101 TABLES */":      true,
+
+		"":                                   false,
+		"ANALYZE UPDATE t SET v = 2":         false,
+		"ANALYZE FORMAT=JSON DELETE FROM t":  false,
+		"REPAIR VIEW v":                      false,
+		"GRANT ALL ON *.* TO u":              false,
+		"BEGIN NOT ATOMIC DROP TABLE t; END": false,
+		"/*M! DROP TABLE */ flush ":          false,
+		"/*M! FLUSH */ DROP TABLE t":         false,
+		"/*!99999 FLUSH */ DROP TABLE t":     false,
+		"/**/ DROP TABLE /**/ repair , t":    false,
+
+		"/* migration 12 */ ALTER TABLE t ADD w INT COMMENT '/* old */ repair later'": false,
+	} {
+		for _, server := range []string{"8.4.2", "11.8.3-MariaDB-log"} {
+			s := Statement{Text: text, dialect: dialectOf(0, server)}
+			if s.Harmless() != want {
+				t.Errorf("%s: %q is harmless: %t", server, text, !want)
+			}
+		}
+	}
+}
+
+func TestEmptied(t *testing.T) {
+	for text, want := range map[string]string{
+		"TRUNCATE TABLE `d`.`m`":    "`d`.`m`",
+		`DELETE FROM "d"."a b"`:     `"d"."a b"`,
+		"TRUNCATE TABLE d.2m":       "d.2m",
+		"DELETE FROM t WHERE a = 1": "",
+		"TRUNCATE TABLE t -- ":      "",
+		"TRUNCATE TABLE":            "",
+	} {
+		for _, comment := range emptiedComments {
+			s := Statement{Text: text + comment, dialect: dialectOf(modeANSIQuotes, "")}
+			if got := s.Emptied(); got != want {
+				t.Errorf("%s: got %q, want %q", s.Text, got, want)
+			}
+		}
+		if got := (&Statement{Text: text}).Emptied(); got != "" {
+			t.Errorf("%s, without a comment: got %q", text, got)
+		}
+	}
+}
+
+func TestConstraints(t *testing.T) {
+	for _, c := range []struct {
+		clauses     string
+		drops, adds bool
+	}{
+		{"DROP /* old */ FOREIGN KEY k", true, false},
+		{strings.Repeat("ADD c INT, ", 100) + "DROP CONSTRAINT k", true, false},
+		{"ADD c INT CHECK -- positive\n(c > 0)", false, true},
+		{"COMMENT 'drop foreign key, check (later)'", false, false},
+	} {
+		e := (&Statement{Text: "ALTER TABLE t " + c.clauses}).Effect()
+		if e.DropsConstraint != c.drops || e.AddsCheck != c.adds {
+			t.Errorf("%.80s: %+v", c.clauses, e)
+		}
+	}
+}
