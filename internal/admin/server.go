@@ -24,6 +24,7 @@ import (
 	"kingbus/internal/base/budget"
 	"kingbus/internal/base/logging"
 	"kingbus/internal/failover/routing"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/settings/config"
@@ -61,6 +62,8 @@ type Config struct {
 	Memory *budget.Budget
 	// Emergency is routing.Emergency.Begin. Optional.
 	Emergency func(context.Context, routing.EmergencyRequest) (routing.EmergencyRecord, error)
+	// Starves is routing.Emergency.Starves. Optional.
+	Starves func(replica instance.State) bool
 	// Primary returns host:port of the server that accepts writes, or "" if there is none.
 	Primary   func() string
 	Dumps     Dumps

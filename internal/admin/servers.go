@@ -70,6 +70,9 @@ func (s *Server) isReplica(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		for _, l := range list {
+			if !l.Source && s.cfg.Starves != nil && s.cfg.Starves(l.Read()) {
+				l.Stale = "replicas receive nothing during an emergency; read from the source"
+			}
 			s.balanced.stale[l.Address()] = l.Stale
 			s.balanced.replicas[l.Address()] = !l.Source && !l.Inconsistent && l.State != nil && l.State.Replicating
 		}

@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/switchover"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/storage/stream"
 	"kingbus/test/kit/bubble"
 )
@@ -112,6 +113,21 @@ func TestReplicaWithoutSource(t *testing.T) {
 		}
 		if ctx.Err() != nil {
 			t.Error("the answer waits for the source")
+		}
+	})
+}
+
+// TestReplicaInEmergency: the replica has all that the node has, but the source goes on without both.
+func TestReplicaInEmergency(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s := newServer(t, sample(), exporter{})
+		s.cfg.Servers = silentSource{}
+		for _, want := range []int{http.StatusOK, http.StatusServiceUnavailable, http.StatusOK} {
+			s.cfg.Starves = func(instance.State) bool { return want != http.StatusOK }
+			if w := send(s, "GET", "/replica/db2:3306", "", ""); w.Code != want {
+				t.Errorf("got %d %s, want %d", w.Code, w.Body, want)
+			}
+			time.Sleep(2 * replicasAge)
 		}
 	})
 }

@@ -50,6 +50,7 @@ func (n *Node) startAdmin() error {
 		Logins:     credentials{n},
 		NewHistory: n.newHistory,
 		Emergency:  n.emergency.Begin,
+		Starves:    n.emergency.Starves,
 		Primary:    n.primary,
 		Servers: recordedServers{
 			managedServers{n.roster, n.servers, n.rejoiner, switchover.NewCommands(n.servers)},

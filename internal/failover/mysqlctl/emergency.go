@@ -23,7 +23,12 @@ func markVariable(st instance.State) string {
 // HasEmergencyMark reports whether the server has the mark of an emergency.
 func (c Conn) HasEmergencyMark(ctx context.Context) (bool, error) {
 	st, err := instance.Need(ctx, c, instance.Settings)
-	return strings.Contains(st.Variables[markVariable(st)], emergencyMark), err
+	return ShowsEmergency(st), err
+}
+
+// ShowsEmergency reports whether the settings of a server have the mark of an emergency.
+func ShowsEmergency(st instance.State) bool {
+	return strings.Contains(st.Variables[markVariable(st)], emergencyMark)
 }
 
 // SetEmergencyMark adds or removes the mark. It keeps an operator's statements in the variable.

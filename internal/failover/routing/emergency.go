@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/source"
 )
@@ -24,6 +25,7 @@ type Emergency struct {
 	fleet *fleet.Fleet
 	begun chan struct{}
 	open  atomic.Pointer[string] // the address to which the node may forward, or nil
+	lasts atomic.Bool            // record is not nil
 
 	mu      sync.Mutex // held during a request, and during a review
 	record  *EmergencyRecord
@@ -68,7 +70,9 @@ const reviewEvery = 2 * time.Second
 func (r *Router) Emergency(cfg EmergencyConfig) *Emergency {
 	own := *r.fleet
 	own.Dial = retryIfFull(r.fleet.Dial)
-	return &Emergency{cfg: cfg, fleet: &own, record: cfg.Record, begun: make(chan struct{}, 1)}
+	e := &Emergency{cfg: cfg, fleet: &own, record: cfg.Record, begun: make(chan struct{}, 1)}
+	e.lasts.Store(cfg.Record != nil)
+	return e
 }
 
 // retryIfFull repeats a login at a server without a free connection. Waiting commits leave only the reserved
@@ -93,6 +97,12 @@ func (e *Emergency) Open() bool {
 	}
 	address := e.open.Load()
 	return address != nil && *address == e.fleet.Host.Source()
+}
+
+// Starves reports whether an emergency keeps the source's commits from a replica. That also holds if this node no
+// longer forwards, or if another surviving node has begun the emergency. It does not wait.
+func (e *Emergency) Starves(replica instance.State) bool {
+	return e.lasts.Load() || mysqlctl.ShowsEmergency(replica) && !e.cfg.Majority()
 }
 
 // Begin begins an emergency, or repeats its steps. It never makes a server writable.
@@ -121,6 +131,7 @@ func (e *Emergency) carryOut(ctx context.Context, plan emergencyPlan, ignore []s
 		return fmt.Errorf("%w. Make the data directory writable, and try again", err)
 	}
 	e.record, e.barred = &plan.EmergencyRecord, false
+	e.lasts.Store(true)
 	select {
 	case e.begun <- struct{}{}:
 	default:
@@ -171,6 +182,7 @@ func (e *Emergency) Review(ctx context.Context) bool {
 	}
 	if e.cfg.Majority() && e.handOver(ctx) == nil {
 		e.record = nil
+		e.lasts.Store(false)
 		e.open.Store(nil)
 		e.cfg.Log.Info("the cluster has a leader again; this node forwards only with a majority from now on")
 		return false

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/failover/routing"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 )
@@ -97,6 +98,7 @@ func (o *outage) refuses(ctx context.Context, why string, ignore ...string) {
 func (o *outage) begin(ctx context.Context) {
 	_, err := o.Begin(ctx, routing.EmergencyRequest{NodesStopped: true})
 	o.expect(err == nil && o.Open(), "it does not begin: %v", err)
+	o.expect(o.Starves(instance.State{}), "replicas still get reads")
 	o.w.until("commits in an emergency", func() bool { return !o.w.stored.ContainsSet(o.w.confirmed) })
 }
 
@@ -163,6 +165,7 @@ func (o *outage) withSurvivor(ctx context.Context) {
 	})
 	o.Review(ctx)
 	o.expect(!o.Open() && o.disk == nil, "the node goes on after the return of a leader")
+	o.expect(!o.Starves(instance.State{}), "replicas get no reads after the return of a leader")
 	o.resumeFailover()
 	o.end()
 }
