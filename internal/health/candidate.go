@@ -48,6 +48,15 @@ func olderVersion(c *Case) Findings {
 	})
 }
 
+func newerVersion(c *Case) Findings {
+	source, known := version.Parse(c.Source.Version)
+	return when(known && c.MariaDB() == source.MariaDB && version.Older(c.Source.Version, c.Version), Finding{
+		Text: fmt.Sprintf("it has the newer version %s. With it as the source, servers with %d.%d may stop "+
+			"replicating, and no failover promotes them", c.Version, source.Major, source.Minor),
+		Next: "upgrade those servers, too",
+	})
+}
+
 // sameServerID proposes an id that depends only on the server, so each report names the same one.
 func sameServerID(c *Case) Findings {
 	const least = 1000 // people choose smaller ones

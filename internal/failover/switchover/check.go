@@ -69,6 +69,7 @@ func (r *Runner) check(ctx context.Context, sw *roster.Switch, now *roster.Roste
 		candidate = candidate.WithUUID(to.UUID)
 	}
 	if err == nil && sw.Failover {
+		r.upgrades.id, r.upgrades.warning = sw.ID, versionWarning(candidate)
 		err = r.enlist(ctx, sw, candidate)
 	}
 	if err == nil && sw.Failover {
@@ -93,6 +94,16 @@ func (r *Runner) check(ctx context.Context, sw *roster.Switch, now *roster.Roste
 		}
 		return err
 	})
+}
+
+// versionWarning returns what remains to be done after a failover to a newer version, or nil.
+func versionWarning(candidate fleet.Listed) error {
+	for _, f := range candidate.Findings {
+		if f.ID == health.NewerVersion {
+			return errors.New(candidate.Name + ": " + f.Line())
+		}
+	}
+	return nil
 }
 
 // errBack ends a failover that has changed nothing yet.

@@ -242,6 +242,9 @@ func (r *Runner) attachOld(ctx context.Context, sw *roster.Switch, old, source m
 				"that only %[2]s has", err, old.Name)
 		}
 	}
+	if r.upgrades.id == sw.ID {
+		err = errors.Join(err, r.upgrades.warning)
+	}
 	return errors.Join(err, r.enableEvents(ctx, source))
 }
 
