@@ -106,6 +106,11 @@ func notReplicating(c *Case) Findings {
 	case t == nil:
 		f.SQL, f.Next = nil, "`kingbus server prepare` copies the data to an empty MySQL. If it has a copy of the "+
 			"data, `kingbus server rejoin` makes it a replica"
+	case c.Managed && c.Channel.Own() && c.Channel.RelayLogUnreadable():
+		f.Text += ": its applier cannot read the relay log (" + t.ApplierError + ")"
+		f.SQL, f.Command = nil, c.rejoin()
+		f.Next = "that discards the relay log, and fetches it again. If kingbus lacks some of its transactions, " +
+			"save its files first"
 	case t.ApplierError != "":
 		f.Text += ": its applier has stopped with " + t.ApplierError
 		f.Next = "first find the cause with SHOW REPLICA STATUS and in its error log, and remove it"

@@ -44,8 +44,7 @@ func without(nodes, others []mysqlctl.Node) []mysqlctl.Node {
 
 // steerable reports whether the leader may change the nodes of a replica.
 func steerable(st instance.State) bool {
-	until := st.Channel["Until_Condition"]
-	return st.Replicating && st.Channel.Own() && st.Channel["Using_Gtid"] != "No" && (until == "" || until == "None")
+	return st.Replicating && st.Channel.Own() && st.Channel["Using_Gtid"] != "No" && st.Channel.Unlimited()
 }
 
 // steerReplicas gives the replicas the nodes that they need.

@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/gtid"
 )
 
 // A MySQL replica stops for good if its first login after a start fails, unless the cause is a
@@ -36,8 +37,8 @@ func (u *upkeep) guardedReplicas() (replicas []mysqlctl.Server) {
 	return replicas
 }
 
-// restartReceivers calls mysqlctl.Conn.RestartReceiver for all replicas at once, and logs the results.
-// It reports whether it has restarted a receiver. It also stores the channel options.
+// restartReceivers calls refetchRelayLog and mysqlctl.Conn.RestartReceiver for all replicas at once, and logs the
+// results. It reports whether it has restarted a receiver. It also stores the channel options.
 func (u *upkeep) restartReceivers(ctx context.Context) bool {
 	var wait sync.WaitGroup
 	var restarted atomic.Bool
@@ -45,7 +46,10 @@ func (u *upkeep) restartReceivers(ctx context.Context) bool {
 		wait.Go(func() {
 			cause := ""
 			err := u.fleet.Polling().On(ctx, s, func(c mysqlctl.Conn) (err error) {
-				cause, err = c.RestartReceiver(ctx, u.fleet.Host.Nodes())
+				cause, err = u.refetchRelayLog(ctx, c, s.Name)
+				if err == nil && cause == "" {
+					cause, err = c.RestartReceiver(ctx, u.fleet.Host.Nodes())
+				}
 				if err == nil && cause == "" {
 					_, err = rememberOptions(ctx, u.fleet.Store, s.Name, c)
 				}
@@ -61,4 +65,29 @@ func (u *upkeep) restartReceivers(ctx context.Context) bool {
 	}
 	wait.Wait()
 	return restarted.Load()
+}
+
+// refetchRelayLog replaces a relay log that a replica cannot read, if the nodes can send all of it again. It returns
+// the cause, or "" if it has changed nothing. If the replica stops at the same place again, the relay log was not
+// torn, and an operator has to look.
+func (u *upkeep) refetchRelayLog(ctx context.Context, c mysqlctl.Conn, name string) (cause string, _ error) {
+	if torn, err := c.HasTornRelayLog(ctx, u.fleet.Host.Nodes()); err != nil || !torn {
+		return "", err
+	}
+	st, err := c.State(ctx)
+	if err != nil {
+		return "", err
+	}
+	relayed, err := gtid.ParseSet(st.Channel["Retrieved_Gtid_Set"])
+	now := u.fleet.Stream.Status()
+	replaceable := now.Executed.ContainsSet(st.Lacks(relayed)) && st.Lacks(now.Purged).IsEmpty()
+	last, _ := u.refetched.Load(name)
+	if err != nil || !replaceable || last == st.Executed.String() {
+		return "", err
+	}
+	if err := c.RefetchRelayLog(ctx); err != nil {
+		return "", err
+	}
+	u.refetched.Store(name, st.Executed.String())
+	return "an unreadable relay log, which it now fetches again", nil
 }

@@ -26,6 +26,8 @@ type upkeep struct {
 
 	// stuck has the time at which fenceFormer last got mysqlctl.ErrStuck from each server.
 	stuck map[string]time.Time
+	// refetched has the GTIDs of each replica, as a text, at which refetchRelayLog last discarded its relay log.
+	refetched sync.Map
 	// steered has the replicas by name, as steerReplicas has left them.
 	steered     map[string]*steered
 	seen        string // the server that another tool had promoted at the last look

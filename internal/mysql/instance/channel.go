@@ -63,6 +63,18 @@ func (c Channel) Own() bool { return c["Source_User"] != "" && !c.Foreign() }
 // Connected reports whether the receiver has a connection.
 func (c Channel) Connected() bool { return c["Replica_IO_Running"] == "Yes" }
 
+// RelayLogUnreadable reports whether the applier has stopped because it cannot read the relay log. A server does not
+// sync that log at each event, so a power loss can tear it.
+func (c Channel) RelayLogUnreadable() bool {
+	const mySQL, mariaDB = "13121", "1594" // ER_SLAVE_RELAY_LOG_READ_FAILURE
+	return c["Replica_SQL_Running"] == "No" && (c["Last_SQL_Errno"] == mySQL || c["Last_SQL_Errno"] == mariaDB)
+}
+
+// Unlimited reports whether the channel was started without UNTIL.
+func (c Channel) Unlimited() bool {
+	return c["Until_Condition"] == "" || c["Until_Condition"] == "None"
+}
+
 // Unreceived returns which of the transactions in set the server has neither applied nor in its relay log.
 func (s State) Unreceived(set gtid.Set) (gtid.Set, error) {
 	if !s.MariaDB() {
