@@ -258,7 +258,7 @@ func (r *Rewind) Reset(ctx context.Context) error {
 		return err
 	}
 	// The server gets them at once, so only its own crash can stop it in between.
-	err = r.conn.ExecAll(ctx, slices.Concat([]string{r.unchanged()}, statements, []string{flushRedo})...)
+	err = r.conn.execReset(ctx, slices.Concat([]string{r.unchanged()}, statements, []string{flushRedo}))
 	if err != nil {
 		return fmt.Errorf("reset the binlog and the GTIDs: %w", err)
 	}
@@ -308,7 +308,7 @@ func (r *Rewind) resetMaria(st instance.State) ([]string, error) {
 	position.Add(r.marker)
 	mark := []string{"SET GLOBAL gtid_slave_pos = " + instance.Literal(position.String()), flushRedo}
 	reset := []string{
-		"RESET MASTER", "SET GLOBAL gtid_binlog_state = " + instance.Literal(binlogState(r.plan.Keep)),
+		resetMaster, "SET GLOBAL gtid_binlog_state = " + instance.Literal(binlogState(r.plan.Keep)),
 		"SET GLOBAL gtid_slave_pos = " + instance.Literal(r.plan.Resume),
 	}
 	switch marked := hasDomain(st.Applied, domain); {
