@@ -31,6 +31,8 @@ type Case struct {
 	Following bool
 	// Rewinds means that the cluster is set to rewind a former source.
 	Rewinds bool
+	// Rebuilds means that it is also set to rebuild one that cannot be rewound.
+	Rebuilds bool
 	// Pinned means that the nodes remember the public keys of the servers.
 	Pinned bool
 	// Nodes are the addresses of the nodes. They are needed only for a server with ProxyNetworks.

@@ -59,6 +59,7 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 	if former, _ := f.Now().Former(l.Name); f.Rejoins() || former.Rewound {
 		c.Left = former.Left
 	}
+	c.Rebuilds = f.Host.Variables().Rejoin == variable.RejoinRebuild
 	c.Never = l.Priority == mysqlctl.Never
 	if l.state.Variables[health.ProxyNetworks] != "" {
 		c.Nodes = NodeAddresses(f.Host.Nodes(), l.login.Host)

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/source"
+	"kingbus/internal/settings/variable"
 )
 
 // Listed is the present state of a managed server.
@@ -87,12 +88,19 @@ const (
 func (f *Fleet) List(ctx context.Context) ([]Listed, error) {
 	r, done := f.Asking(CheckTime)
 	defer done()
-	return r.list(ctx, instance.Tables|instance.LockTrial)
+	var ofSource instance.Part
+	if len(f.Now().Managed()) > 0 && f.Rejoins() {
+		ofSource = instance.Schema
+		if f.Host.Variables().Rejoin != variable.RejoinClean {
+			ofSource |= instance.Keyless
+		}
+	}
+	return r.list(ctx, instance.Tables|instance.LockTrial, ofSource)
 }
 
 // Poll is List for a caller that asks regularly. It does not look at the tables.
 func (f *Fleet) Poll(ctx context.Context) ([]Listed, error) {
-	return f.Polling().list(ctx, 0)
+	return f.Polling().list(ctx, 0, 0)
 }
 
 // Roles is Poll for load balancers. It has no findings.
@@ -106,8 +114,8 @@ func (f *Fleet) Roles(ctx context.Context) ([]Listed, error) {
 	return list, err
 }
 
-func (r Reader) list(ctx context.Context, more instance.Part) ([]Listed, error) {
-	list, err := r.lookAll(ctx, sourceParts|more, replicaParts|instance.Definers|more)
+func (r Reader) list(ctx context.Context, more, ofSource instance.Part) ([]Listed, error) {
+	list, err := r.lookAll(ctx, sourceParts|more|ofSource, replicaParts|instance.Definers|more)
 	if len(list) == 0 {
 		return list, err
 	}

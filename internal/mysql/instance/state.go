@@ -67,6 +67,11 @@ const (
 	Users
 	// Clients are the users that connect from other machines. It includes Sessions, and needs Users and Uptime.
 	Clients
+	// Schema has the tables, keys and events that a rejoin after a crash depends on. It needs Settings and Privileges,
+	// and takes long with many tables.
+	Schema
+	// Keyless are the largest tables without a key. It needs the same, and takes longer.
+	Keyless
 )
 
 // State is what a server has shown to one account. A field is valid only if its part is known.
@@ -115,6 +120,9 @@ type State struct {
 	// Uncloned are the first tables whose rows CLONE would not copy.
 	Uncloned    []string
 	HasDetached bool
+
+	Schema  SchemaTraits
+	Keyless []TableSize
 
 	// Files.
 	Storage   Storage
@@ -165,11 +173,12 @@ var readers = []struct {
 	{Files, (*State).readFiles},
 	{BinlogFilter, (*State).readFilter}, {Tables, (*State).readTables}, {Detached, (*State).readDetached},
 	{Sessions, (*State).readSessions}, {Users, (*State).readUsers}, {Clients, (*State).readClients},
+	{Schema, (*State).readSchema}, {Keyless, (*State).readKeyless},
 }
 
 // optional are the parts that any error of the server only hides. A failover works without them.
 const optional = Applier | Password | Accounts | Definers | BinlogFilter | Tables | Detached | Locks | LockTrial |
-	Users | Clients
+	Users | Clients | Schema | Keyless
 
 // erTableFull is the error of a MySQL that cannot create a temporary table on its disk.
 const erTableFull = 1114
@@ -235,7 +244,7 @@ func grantFor(p Part, maria bool) string {
 		return "PROCESS ON *.*"
 	case p == Files:
 		return "PROCESS ON *.*"
-	case p == Tables:
+	case p == Tables || p == Schema || p == Keyless:
 		return "REFERENCES ON *.*"
 	case maria:
 		return "BINLOG MONITOR, SLAVE MONITOR ON *.*"

@@ -6,9 +6,21 @@ import (
 	"time"
 )
 
-// readTables takes at most half of the time that ctx has left.
-func (s *State) readTables(ctx context.Context, c Conn) (err error) {
+// timedSelect returns the beginning of a SELECT that takes at most half of the time that ctx has left.
+func timedSelect(ctx context.Context, c Conn) string {
 	const longest = 8 * time.Second
+	end, limited := ctx.Deadline()
+	limit := max(time.Millisecond, min(time.Until(end)/2, longest))
+	switch {
+	case !limited:
+		return "SELECT "
+	case c.MariaDB():
+		return fmt.Sprintf("SET STATEMENT max_statement_time = %.3f FOR SELECT ", limit.Seconds())
+	}
+	return fmt.Sprintf("SELECT /*+ MAX_EXECUTION_TIME(%d) */ ", limit.Milliseconds())
+}
+
+func (s *State) readTables(ctx context.Context, c Conn) (err error) {
 	switch {
 	case c.MariaDB() || !s.Manageable(): // there is no CLONE
 		s.Known &^= Tables
@@ -16,12 +28,8 @@ func (s *State) readTables(ctx context.Context, c Conn) (err error) {
 	case !s.Grants.SeesTables(): // the list would be incomplete, without an error
 		return deniedError(grantFor(Tables, false))
 	}
-	hint := ""
-	if end, limited := ctx.Deadline(); limited {
-		hint = fmt.Sprintf("/*+ MAX_EXECUTION_TIME(%d) */ ", max(1, min(time.Until(end)/2, longest).Milliseconds()))
-	}
 	// The other engines in the list keep no rows of their own across a restart.
-	s.Uncloned, err = Column(ctx, c, "SELECT "+hint+"CONCAT(table_schema, '.', table_name) AS uncloned "+
+	s.Uncloned, err = Column(ctx, c, timedSelect(ctx, c)+"CONCAT(table_schema, '.', table_name) AS uncloned "+
 		"FROM information_schema.tables WHERE engine NOT IN ('InnoDB', 'MEMORY', 'BLACKHOLE') "+
 		"AND table_schema NOT IN "+SystemSchemas+" ORDER BY 1 LIMIT 10000")
 	return err

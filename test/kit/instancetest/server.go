@@ -37,6 +37,9 @@ type Server struct {
 	Logins   []string
 	Stranded map[string]string
 	Uncloned []string
+	Schema   instance.SchemaTraits
+	// Keyless has the size of each table without a key.
+	Keyless map[string]string
 	// Users are its accounts, and AccountStatements counts their changes. Clients has the Host of a session by user.
 	Users             []User
 	AccountStatements int
@@ -193,7 +196,26 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 	if columns, rows = s.users(sql); columns != nil {
 		return columns, rows
 	}
+	if columns, rows = s.schema(sql); columns != nil {
+		return columns, rows
+	}
 	return s.files(sql)
+}
+
+func (s *Server) schema(sql string) (columns []string, rows [][]string) {
+	switch {
+	case strings.Contains(sql, " AS nontransactional "):
+		return column(s.Schema.NonTransactional)
+	case strings.Contains(sql, " AS in_memory "):
+		return column(s.Schema.Memory)
+	case strings.Contains(sql, " AS cascading "):
+		return column(s.Schema.Cascading)
+	case strings.Contains(sql, " AS privileged_event "):
+		return column(s.Schema.Events)
+	case strings.Contains(sql, " AS keyless, "):
+		return pairs("keyless bytes", s.Keyless, func(string) bool { return true })
+	}
+	return nil, nil
 }
 
 // The ids of the sessions of Server.Backup.
