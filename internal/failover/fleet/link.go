@@ -120,10 +120,10 @@ func GuaranteeOf(now *roster.Roster, uuid string, link Link) *verdict.Guarantee 
 const (
 	// MaxSilence is how long a link may be silent. The source sends something each second.
 	MaxSilence = 2 * time.Second
-	// CheckTime limits the wait for the source's first answer in a check. A busy source may take
-	// SlowTime for several statements.
+	// CheckTime limits the wait for the source's first answer in a check.
 	CheckTime = 2 * time.Second
-	SlowTime  = 10 * time.Second
+	// SlowTime is how long a busy source may take for several statements.
+	SlowTime = 10 * time.Second
 	// LinkEvery is the time between two looks at the link.
 	LinkEvery = 250 * time.Millisecond
 )

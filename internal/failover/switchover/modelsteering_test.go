@@ -70,7 +70,7 @@ func (w *world) excludedInHook(ctx context.Context, source *machine) {
 // pausedFailover: a pause outlasts a change of the leader, and ends by itself.
 func (w *world) pausedFailover(ctx context.Context, source *machine) {
 	const length = 3 * decideTime
-	err := w.leading().runner.fleet.Store.Put(ctx, roster.PauseKey, meta.Encode(roster.Pause{"id", length}))
+	err := w.leading().runner.fleet.Store.Put(ctx, roster.PauseKey, meta.Encode(roster.Pause{ID: "id", Left: length}))
 	w.expect(err == nil, "the pause: %v", err)
 	w.locked(source.crash)
 	for _, n := range w.members {
