@@ -30,7 +30,7 @@ func TestBehaviour(t *testing.T) {
 	t.Parallel()
 	names, n := strings.Split(*flavours, ","), *schemas
 	if n == 0 {
-		names, n = need.More(t, names[:1], names), need.More(t, 4, 50)
+		names, n = need.More(t, names[len(names)-1:], names), need.More(t, 4, 50)
 	}
 	for _, flavour := range names {
 		t.Run(flavour, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/recovery/backup"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/s3test"
 )
@@ -41,16 +42,18 @@ func TestBackups(t *testing.T) {
 }
 
 func (s *site) live() {
+	const statement = "SET binlog_format = STATEMENT; UPDATE d.quiet SET f = f + 1" // see mysqlctl.Conn.ReplayRows
 	chosen := map[string][]moment{} // by the backup that their restore needs
 	note := func(id string, n int) { chosen[id] = append(chosen[id], s.moments(n)...) }
 	share, tests := (*restores+4)/5, *nights
-	if s.flavour.MariaDB() { // it starts fast enough to take each path in the short form
+	if need.More(s, false, true) {
 		share, tests = max(share, 1), max(tests, 1)
 	}
 
 	stop := s.load()
 	newest := s.create(s.source)
 	note(newest, share)
+	s.query(s.source, statement)
 	replica := s.addReplica(newest)
 	stop()
 	for night := range tests {
@@ -63,12 +66,15 @@ func (s *site) live() {
 	}
 	former := s.source
 	s.failOver(replica)
+	if share+tests == 0 && !s.flavour.MariaDB() { // MariaDB starts faster, so it takes the other paths in CI
+		return
+	}
 
 	stop = s.load()
 	note(newest, share)
 	fork := s.moments(1)[0]
 	abandoned := s.create(s.source)
-	note(abandoned, share)
+	note(abandoned, max(1, share))
 	stop()
 	s.awaitArchive()
 	s.test(newest)
@@ -76,15 +82,12 @@ func (s *site) live() {
 		s.rebuild(former, abandoned)
 	}
 	s.goBack(newest, fork)
-	s.query(s.source, "SET binlog_format = STATEMENT; UPDATE d.quiet SET f = f + 1") // see mysqlctl.Conn.ReplayRows
+	s.query(s.source, statement)
 
 	stop = s.load()
 	note(newest, max(1, share))
-	if share > 0 {
-		last := s.create(s.source)
-		note(last, share)
-		s.test(newest)
-	}
+	note(s.create(s.source), share)
+	s.test(newest)
 	stop()
 	s.awaitArchive()
 	s.node.Stop()

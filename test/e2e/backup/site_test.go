@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/seed"
 	"kingbus/test/kit/wait"
@@ -50,7 +51,7 @@ type site struct {
 func newSite(t *testing.T, flavour mysqltest.Flavour, archive string, adjust ...func(*mysqltest.Options)) *site {
 	dir := rig.Dir(t)
 	s := &site{
-		T: t, flavour: flavour, random: seed.Rand(t), mysqld: mysqltest.Installed(t, flavour),
+		T: t, flavour: flavour, random: seed.Rand(t), mysqld: mysqltest.Installed(t, flavour, small(t, flavour)...),
 		work: mysqltest.OpenDir(t), ledger: &record{}, adjust: adjust,
 		archive: []string{"--archive", archive, "--archive-identity-file", filepath.Join(dir, "archive.key")},
 		login:   []string{"--user", "dba", "--password-file", rig.PasswordFile(t, dir)},
@@ -74,6 +75,15 @@ func newSite(t *testing.T, flavour mysqltest.Flavour, archive string, adjust ...
 	return s
 }
 
+// small returns options with which servers start faster. The soak has the real sizes.
+func small(t *testing.T, flavour mysqltest.Flavour) []string {
+	options := []string{"--innodb-redo-log-capacity=8M"}
+	if flavour.MariaDB() {
+		options = []string{"--innodb-log-file-size=32M", "--aria-pagecache-buffer-size=4M", "--key-buffer-size=1M"}
+	}
+	return need.More(t, options, nil)
+}
+
 func (s *site) must(err error) {
 	s.Helper()
 	if err != nil {
@@ -90,7 +100,8 @@ func (s *site) query(db *mysqltest.Instance, sql string) [][]string {
 
 // start starts a server on a restored directory, or a new one for "".
 func (s *site) start(name, data string, args ...string) *mysqltest.Instance {
-	o := mysqltest.Options{Name: name, Flavour: s.flavour, Args: args, Persist: true, Own: true}
+	o := mysqltest.Options{Name: name, Flavour: s.flavour, Persist: true, Own: true}
+	o.Args = append(small(s.T, s.flavour), args...)
 	if s.flavour.MariaDB() {
 		o.Args = append(o.Args, "--log-slave-updates")
 		o.Env = []string{"UMASK=0644", "UMASK_DIR=0755"} // for mariadb-backup

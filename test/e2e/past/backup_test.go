@@ -18,19 +18,26 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
+	"kingbus/test/kit/seed"
 	"kingbus/test/kit/wait"
 )
 
-// These tests give the servers a backup, a restore, a second backup and a test. Each step gives the exact data,
+// TestBackup gives the servers a backup, a restore, a second backup and a test. Each step gives the exact data,
 // or `kingbus check` has named a trait beforehand as an obstacle to a point-in-time recovery.
-
-func TestBackupMySQL(t *testing.T) {
-	runBackups(t, mysqltest.MySQL84, "offset-zone@both+late-login-plugin@both+late-myisam@both")
-}
-
-func TestBackupMariaDB(t *testing.T) {
-	runBackups(t, mysqltest.MariaDB118, "named-zone@both+archive-engine@both+late-rare-plugin@both")
+func TestBackup(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	t.Run("MariaDB", func(t *testing.T) {
+		runBackups(t, mysqltest.MariaDB118, "named-zone@both+archive-engine@both+late-rare-plugin@both")
+	})
+	if need.More(t, selected() || os.Getenv(seed.Variable) != "", true) {
+		t.Run("MySQL", func(t *testing.T) {
+			runBackups(t, mysqltest.MySQL84,
+				"offset-zone@both+late-login-plugin@both+late-myisam@both,late-outside@both,late-upgrade@both")
+		})
+	}
 }
 
 // vault is a site with an archive, and a machine for backups.
@@ -42,7 +49,6 @@ type vault struct {
 }
 
 func runBackups(t *testing.T, flavour mysqltest.Flavour, fixed string) {
-	rig.Declare(t)
 	t.Parallel()
 	d, mysqld := dialect{flavour.MariaDB()}, mysqltest.Installed(t, flavour)
 	all, since := d.traits(), map[string]func(*server){}

@@ -21,6 +21,9 @@ var (
 	listed = flag.String("cases", "", "run these cases, such as myisam@both,delay@replica+ansi@both")
 )
 
+// selected reports whether flags select the cases.
+func selected() bool { return *listed != "" || *pairs > 0 || *alone }
+
 // soakPairs is the number of pairs with a new seed and without flags.
 const soakPairs = 10
 
@@ -68,7 +71,7 @@ func eachCase(t *testing.T, flavour mysqltest.Flavour, all []trait, fixed string
 func choose(t *testing.T, all []trait, fixed string) (cases []past) {
 	names, count := *listed, *pairs
 	switch {
-	case names != "" || count > 0 || *alone:
+	case selected():
 	case os.Getenv(seed.Variable) == "":
 		names = fixed
 	default:
