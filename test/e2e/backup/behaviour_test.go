@@ -33,9 +33,12 @@ func TestBehaviour(t *testing.T) {
 		names, n = need.More(t, names[len(names)-1:], names), need.More(t, 4, 50)
 	}
 	for _, flavour := range names {
-		t.Run(flavour, func(t *testing.T) {
-			newSite(t, mysqltest.Flavour(flavour), "file://"+t.TempDir()).behave(n)
-		})
+		const batch = 25 // each restore of a table reads the definitions of all schemas
+		for first := 0; first < n; first += batch {
+			t.Run(fmt.Sprint(flavour, "/", first), func(t *testing.T) {
+				newSite(t, mysqltest.Flavour(flavour), "file://"+t.TempDir()).behave(first, min(batch, n-first))
+			})
+		}
 	}
 }
 
@@ -45,13 +48,13 @@ type trial struct {
 	definition, statements, want []string
 }
 
-func (s *site) behave(n int) {
+func (s *site) behave(first, n int) {
 	const zone = "+08:00"
 	s.query(s.source, "SET GLOBAL time_zone = '"+zone+"'")
 	source := s.session(s.source)
 	trials := make([]trial, n)
 	for i := range trials {
-		c := newSchema(rand.New(rand.NewPCG(s.random.Uint64(), 0)), i)
+		c := newSchema(rand.New(rand.NewPCG(s.random.Uint64(), uint64(first))), first+i)
 		trials[i] = trial{randomSchema: c, definition: c.create()}
 	}
 	backup := ""
