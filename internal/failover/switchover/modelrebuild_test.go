@@ -87,12 +87,12 @@ func (v vault) HasTestedBackup() (tested bool) {
 const copyTime = 15 * time.Second
 
 // runCopy executes the statements around a rebuild.
-func (m *machine) runCopy(sql string) (done bool, columns []string, rows [][]string, err error) {
-	when := func(there bool, row ...string) (bool, []string, [][]string, error) {
+func (m *machine) runCopy(sql string) (done bool, columns []string, rows [][]string) {
+	when := func(there bool, row ...string) (bool, []string, [][]string) {
 		if there {
 			rows = [][]string{row}
 		}
-		return true, make([]string, len(row)), rows, nil
+		return true, make([]string, len(row)), rows
 	}
 	switch has := func(text string) bool { return strings.Contains(sql, text) }; {
 	case has(" AS cloning "):
@@ -104,14 +104,14 @@ func (m *machine) runCopy(sql string) (done bool, columns []string, rows [][]str
 	case has("XA RECOVER"):
 		return when(m.prepared, "1", "1", "0", "0x61")
 	case has("AS logins"):
-		return true, []string{"logins"}, [][]string{{"0"}}, nil
+		return true, []string{"logins"}, [][]string{{"0"}}
 	case has("SET GLOBAL clone_valid_donor_list"), sql == "SET GLOBAL super_read_only = OFF":
 	case has("CLONE INSTANCE FROM"):
 		m.clone()
 	default:
-		return false, nil, nil, nil
+		return false, nil, nil
 	}
-	return true, nil, nil, nil
+	return true, nil, nil
 }
 
 func (m *machine) clone() {

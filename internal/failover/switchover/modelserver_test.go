@@ -231,8 +231,8 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 		}
 		return []string{"committing", "time", "rows"}, rows, nil
 	}
-	if done, columns, rows, err := m.runCopy(sql); done {
-		return columns, rows, err
+	if done, columns, rows := m.runCopy(sql); done {
+		return columns, rows, nil
 	}
 	if done, columns, rows, err := m.runRewind(sql); done {
 		return columns, rows, err
