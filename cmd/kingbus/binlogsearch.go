@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -117,7 +116,7 @@ func binlogSearchCommand(p process) *cobra.Command {
 		ctx := cmd.Context()
 		if origin.given("archive") { // its temporary files must be removed
 			var stop func()
-			ctx, stop = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+			ctx, stop = untilSignal(ctx)
 			defer stop()
 			signal.Ignore(syscall.SIGPIPE) // a closed output then gives an error. Sockets raise this signal, too
 		}

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -90,7 +87,7 @@ func undoCommand(p process) *cobra.Command {
 			return err
 		}
 		req.User, req.Password = origin.server.User, origin.server.Password
-		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+		ctx, stop := untilSignal(cmd.Context())
 		defer stop()
 		err = runUndo(ctx, c, out, req, *file)
 		if api.HasCode(err, api.CodeBadRequest) {
