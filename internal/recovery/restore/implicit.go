@@ -23,8 +23,9 @@ type implicits []implicit
 // read adds those of a server, and reports whether any is new.
 func (l *implicits) read(ctx context.Context, c instance.Querier) (grown bool, _ error) {
 	for _, sql := range []string{
-		"SELECT EVENT_OBJECT_SCHEMA AS db, EVENT_OBJECT_TABLE AS t, EVENT_MANIPULATION AS kind, TRIGGER_NAME AS name, " +
-			"ACTION_STATEMENT AS body FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA NOT IN ",
+		"SELECT EVENT_OBJECT_SCHEMA AS db, EVENT_OBJECT_TABLE AS t, EVENT_MANIPULATION AS kind, " +
+			"TRIGGER_NAME AS name, ACTION_STATEMENT AS body FROM information_schema.TRIGGERS " +
+			"WHERE EVENT_OBJECT_SCHEMA NOT IN ",
 		"SELECT TABLE_SCHEMA AS db, TABLE_NAME AS t, COLUMN_DEFAULT AS body FROM information_schema.COLUMNS " +
 			"WHERE COLUMN_DEFAULT LIKE '%(%' AND TABLE_SCHEMA NOT IN ",
 	} {

@@ -43,6 +43,7 @@ func TestBackups(t *testing.T) {
 
 func (s *site) live() {
 	const statement = "SET binlog_format = STATEMENT; UPDATE d.quiet SET f = f + 1" // see mysqlctl.Conn.ReplayRows
+
 	chosen := map[string][]moment{} // by the backup that their restore needs
 	note := func(id string, n int) { chosen[id] = append(chosen[id], s.moments(n)...) }
 	share, tests := (*restores+4)/5, *nights

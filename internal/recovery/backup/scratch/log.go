@@ -10,7 +10,8 @@ import (
 )
 
 var (
-	diskFull = regexp.MustCompile(`Disk is full|No space left on device|Disk quota exceeded|(with error|error number) (28|122)\b`)
+	diskFull = regexp.MustCompile(`Disk is full|No space left on device|Disk quota exceeded|` +
+		`(with error|error number) (28|122)\b`)
 	// entryStart matches the time before a message of a server or of mariadb-backup. A message can have many lines.
 	entryStart = regexp.MustCompile(`^(\[\d+\] )?(\d{4}-\d\d-\d\d|\d{6})[ T]+\d+:\d\d:\d\d`)
 )

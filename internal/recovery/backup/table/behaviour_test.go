@@ -42,7 +42,8 @@ func zones(p pair) {
 		CREATE TABLE in_utc (at TIMESTAMP NULL, hour INT AS (HOUR(at)) STORED);
 		INSERT INTO in_utc (at) VALUES ('2026-03-10 23:00');
 		CREATE TABLE once (at TIMESTAMP NULL, day DATE AS (DATE(at)) VIRTUAL, UNIQUE (day));
-		INSERT INTO once (at) VALUES ('2026-03-10 23:00'), ('2026-03-11 01:00')`+strings.Repeat(", (NULL)", 2*batchRows))
+		INSERT INTO once (at) VALUES ('2026-03-10 23:00'), ('2026-03-11 01:00')`+
+		strings.Repeat(", (NULL)", 2*batchRows))
 	err := connect(p.old, "dba")(p.Context(), func(c mysqlctl.Conn) error { // as after the replay of a whole server
 		tables, err := schema.ZonedIndexes(p.Context(), c)
 		slices.Sort(tables)
