@@ -25,6 +25,8 @@ type Contents struct {
 
 	sessions map[uint32]bool
 	server   string // its version
+	// begins means that the next statement is the first one of a MySQL transaction.
+	begins bool
 }
 
 // ReadContents reads the output of Client.CopyTransactions. Its memory does not grow with the transactions.
@@ -92,18 +94,22 @@ func (c *Contents) addPayload(event io.Reader, checksum binlog.Checksum) error {
 func (c *Contents) add(head []byte, checksum binlog.Checksum) {
 	var session uint32
 	switch h, _ := binlog.ParseHeader(head); h.Type { // the callers have checked it
+	case binlog.TypeGTID, binlog.TypeGTIDTagged:
+		c.begins = true
 	case binlog.TypeMariaGTID:
 		session = binlog.MariaConnection(head, checksum)
 	case binlog.TypeIncident, binlog.TypeExecuteLoadQuery:
 		c.Statement = cmp.Or(c.Statement, fmt.Errorf("an event of the type %s", h.Type))
-	case binlog.TypeQuery:
-		q, err := binlog.ParseQuery(head, checksum)
-		switch text := string(q.Text); { // the server itself writes these texts
-		case err != nil:
-			c.Statement = cmp.Or(c.Statement, errors.New("a statement that is too long to be examined"))
-		case text == "BEGIN":
-			session = q.Thread
-		case text != "COMMIT" && !strings.HasPrefix(text, "SAVEPOINT "):
+	case binlog.TypeQuery, binlog.TypeMariaQueryCompressed:
+		q, err := binlog.ParseStatement(head, checksum)
+		text := string(q.Text) // the server itself writes the texts below
+		if c.begins || text == "BEGIN" {
+			session, c.begins = q.Thread, false
+		}
+		switch {
+		case err != nil || len(text) < q.TextLength:
+			c.Statement = cmp.Or(c.Statement, errors.New("a statement that cannot be examined"))
+		case text != "BEGIN" && text != "COMMIT" && !strings.HasPrefix(text, "SAVEPOINT "):
 			c.Statement = cmp.Or(c.Statement, CheckHarmless(new(scan.StatementOf(&q, c.server))))
 		}
 	}
