@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 )
 
 // ErrCopying is returned for a server without complete data.
@@ -98,8 +99,12 @@ func (c Conn) refuseWrites(ctx context.Context) error {
 
 // Cloning reports whether a CLONE runs at the server now. Unlike Copying, it is false after a failure.
 func (c Conn) Cloning(ctx context.Context) (bool, error) {
-	ids, err := instance.Column(ctx, c,
-		"SELECT id AS cloning FROM information_schema.processlist WHERE info LIKE 'CLONE INSTANCE%'")
+	// The process list does not show the text of the statement during the copy.
+	ids, err := instance.Column(ctx, c, "SELECT pid AS cloning FROM performance_schema.clone_status "+
+		"WHERE state = 'In Progress' AND pid IN (SELECT id FROM information_schema.processlist)")
+	if wire.IsCode(err, wire.ErNoSuchTable) { // a copy also replaces the list of plugins
+		return false, nil
+	}
 	return len(ids) > 0, err
 }
 
@@ -111,13 +116,14 @@ type Object struct {
 	Engine string
 }
 
-// Objects returns the databases, tables, stored programs and accounts of a MySQL. The account needs SELECT on
-// everything. Triggers are missing, because only TRIGGER shows them.
+// Objects returns the databases, tables, stored programs and accounts of a MySQL. The account needs SELECT and
+// EVENT on everything. Triggers are missing, because only TRIGGER shows them.
 func (c Conn) Objects(ctx context.Context) (all []Object, _ error) {
 	for _, from := range []string{
 		"'database ', schema_name), '' AS object FROM information_schema.schemata",
 		"'table ', table_schema, '.', table_name), IFNULL(engine, '') AS object FROM information_schema.tables " +
-			"WHERE table_schema NOT IN " + instance.SystemSchemas,
+			"WHERE table_schema NOT IN ('information_schema', 'performance_schema') " +
+			"AND NOT (table_schema = 'mysql' AND table_name IN ('general_log', 'slow_log'))",
 		"'routine ', routine_schema, '.', routine_name), '' AS object FROM information_schema.routines",
 		"'event ', event_schema, '.', event_name), '' AS object FROM information_schema.events",
 		"'account ', user, '@', host), '' AS object FROM mysql.user",

@@ -1,10 +1,15 @@
 package mysqlctl
 
 import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
 	"testing"
 
 	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/wait"
 )
 
 // TestCopying distinguishes a server whose data CLONE replaces from one that an operator has made
@@ -35,6 +40,59 @@ func TestCopying(t *testing.T) {
 		}
 		want("after the statements of CloneFrom", true)
 		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestCloning sees a CLONE whose client has gone, until it fails. Before that, it lists what the copy will replace.
+func TestCloning(t *testing.T) {
+	ctx := t.Context()
+	o := mysqltest.Options{Flavour: mysqltest.MySQL84, Own: true, Args: []string{"--plugin-load-add=mysql_clone.so"}}
+	_, donor := administered(t, o)
+	to, s := administered(t, o)
+	// The copy takes a minute with this bandwidth.
+	err := to.Exec(ctx, "SET GLOBAL clone_max_data_bandwidth = 1; "+
+		"CREATE DATABASE d; CREATE TABLE d.t (a INT); CREATE TABLE mysql.own (a INT); SET GLOBAL super_read_only = ON")
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = On(ctx, s, func(c Conn) error {
+		all, err := c.Objects(ctx)
+		for _, want := range []Object{{"table d.t", "InnoDB"}, {"table mysql.own", "InnoDB"}, {"account u@%", ""}} {
+			if !slices.Contains(all, want) {
+				t.Errorf("the objects lack %v: %v", want, err)
+			}
+		}
+		if i := slices.IndexFunc(all, func(o Object) bool { return o.Engine != "" && o.Engine != "InnoDB" }); i >= 0 {
+			t.Errorf("%v would prevent each rebuild", all[i])
+		}
+		cloning := func(want bool) error {
+			got, err := c.Cloning(ctx)
+			return wait.That(err == nil && got == want, "Cloning is %v, want %v: %v", got, want, err)
+		}
+		before := cloning(false)
+		var client sync.WaitGroup
+		asking, leave := context.WithCancel(ctx)
+		defer leave()
+		client.Go(func() {
+			_ = On(asking, s, func(c Conn) error { return c.CloneFrom(asking, donor, context.Context.Err) })
+		})
+		wait.For(t, "the copy of the files", func() error {
+			state, err := to.QueryValue(ctx,
+				"SELECT state FROM performance_schema.clone_progress WHERE stage = 'FILE COPY'")
+			return wait.That(state == "In Progress", "it is %q: %v", state, err)
+		})
+		leave()
+		client.Wait()
+		during := cloning(true)
+		id, _ := to.QueryValue(ctx, "SELECT pid FROM performance_schema.clone_status") // KILL fails without it
+		if err := to.Exec(ctx, "KILL QUERY "+id); err != nil {
+			return err
+		}
+		wait.For(t, "the failure", func() error { return cloning(false) })
+		return errors.Join(before, during)
 	})
 	if err != nil {
 		t.Fatal(err)
