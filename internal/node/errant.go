@@ -38,5 +38,5 @@ func (a errantArchive) HasTestedBackup() bool {
 		return false
 	}
 	b := s.Status.Backups
-	return !b.Proven.IsZero() && !b.Untested && len(b.Ranges) > 0 && b.Limit == "" && b.Damaged == 0
+	return !b.Proven.IsZero() && !b.Failed() && !b.Untested && len(b.Ranges) > 0 && b.Limit == "" && b.Damaged == 0
 }

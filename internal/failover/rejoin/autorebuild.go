@@ -83,6 +83,8 @@ func (a *Automatic) mayDestroy(ctx context.Context, p copyPlan) error {
 		return &leftError{why: "it or " + p.From + " may have a binlog filter, so some rows may exist only here"}
 	case len(warnings) > 0:
 		return &leftError{why: "there are warnings: " + strings.Join(warnings, "; ")}
+	case !p.copied.ContainsSet(p.state.Executed.Intersect(a.fleet.Stream.Status().WithImported())): // see replacedBy
+		return &leftError{why: p.From + " has not applied all transactions from before the failover"}
 	}
 	if err := a.checkRedundancy(ctx, p.to); err != nil {
 		return err
@@ -131,7 +133,11 @@ func (a *Automatic) objects(ctx context.Context, s mysqlctl.Server, recipient bo
 		if err != nil {
 			return err
 		}
-		if missing := st.MissingForRewind(); len(missing) > 0 { // the lists would be incomplete, without an error
+		missing := st.MissingForRewind()
+		if len(st.Grants.Missing("EVENT"))+len(st.Grants.Revoked("EVENT")) > 0 {
+			missing = append(missing, "EVENT")
+		}
+		if len(missing) > 0 { // the lists would be incomplete, without an error
 			return &leftError{why: "the account at " + s.Name + " lacks " + strings.Join(missing, ", ")}
 		}
 		if recipient {
@@ -157,7 +163,9 @@ var errCopying = errors.New("the copy is in progress")
 func (a *Automatic) copyStep(ctx context.Context, s mysqlctl.Server, w roster.RewindRecord, last bool) error {
 	err := a.advanceCopy(ctx, s, &w)
 	waits := err == nil || errors.Is(err, errCopying) || errors.Is(err, roster.ErrBusy)
-	if waits || !last && !errors.As(err, new(*leftError)) || a.rejoiner.stillAt(ctx, w)(ctx) != nil {
+	var left *leftError
+	final := last || errors.As(err, &left) && left.final
+	if waits || !final || a.rejoiner.stillAt(ctx, w)(ctx) != nil {
 		return err
 	}
 	return a.fleet.Store.MoveRewind(ctx, w, w.Step, err.Error())
@@ -190,12 +198,12 @@ func (a *Automatic) advanceCopy(ctx context.Context, s mysqlctl.Server, w *roste
 		}
 		return j.finishRewind(ctx, *w, roster.RewindRebuilt)
 	case p.state.UUID != w.UUID:
-		return &leftError{why: "another server answers at its address"}
+		return &leftError{"another server answers at its address", true}
 	case !a.rebuilds(s):
-		return &leftError{why: "the setting rejoin is no longer rebuild"}
+		return &leftError{"the setting rejoin is no longer rebuild", true}
 	case w.Copies >= maxCopies:
 		return &leftError{
-			why: fmt.Sprintf("%d copies have failed: see performance_schema.clone_status there", w.Copies),
+			why: fmt.Sprintf("%d copies have failed: see performance_schema.clone_status there", w.Copies), final: true,
 		}
 	}
 	if err := a.mayDestroy(ctx, p); err != nil { // the server may have been down since the leader decided

@@ -161,6 +161,10 @@ func (a *Automatic) rewindByItself(ctx context.Context, s mysqlctl.Server, f ros
 		if err := a.archiveReady(); err != nil {
 			return err
 		}
+		// No retention removes the object, so a refusal that is repeated must come first.
+		if _, err := roster.AddRewind(a.fleet.Now(), new(d.RewindRecord), d.saved, 0); err != nil {
+			return leaveRefused(err)
+		}
 		d.Archived, err = a.rejoiner.archive.Save(ctx,
 			func(w io.Writer) error { return a.copyErrant(ctx, s, errant, w) })
 		if err != nil {

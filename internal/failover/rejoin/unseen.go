@@ -81,6 +81,10 @@ func checkEnding(ctx context.Context, c mysqlctl.Conn, f roster.Former, errant g
 		return nil
 	}
 	if f.OnlyUnseen() {
+		// The mark outlasts a restart of MySQL, and inspect may have failed, or not have run.
+		if marked, err := c.HasEmergencyMark(ctx); err != nil || marked {
+			return cmp.Or[error](err, &leftError{mayBeConfirmed + roster.InEmergency, true})
+		}
 		switch end, err := c.EndOf(ctx, f.End()); {
 		case err != nil:
 			return err

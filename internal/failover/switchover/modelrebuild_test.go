@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,7 +23,7 @@ import (
 
 // past has the traits of a server that decide how it can rejoin.
 type past struct {
-	myISAM, filter, prepared, fewGrants bool
+	myISAM, filter, prepared, fewGrants, hidesEvents bool
 	// table is the name and the engine of another table, or nil.
 	table []string
 	// logged are statements of one session among its errant transactions.
@@ -38,6 +39,9 @@ type past struct {
 func (p past) applyTo(s *instancetest.Server) {
 	if !p.fewGrants {
 		s.Grants += ", SELECT, INSERT, UPDATE, DELETE, BINLOG_ADMIN, XA_RECOVER_ADMIN"
+	}
+	if p.hidesEvents {
+		s.Grants = strings.Replace(s.Grants, ", EVENT", "", 1)
 	}
 	if p.filter {
 		s.DoDB, s.Uptime = "shop", 0
@@ -146,7 +150,8 @@ func TestModelRebuild(t *testing.T) {
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.locked(func() { w.machines[0].quiet = true })
 		w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
-		scenes := []func(context.Context, *machine){w.onlyTwoServers, w.failoverDuringCopy, w.failedCopies}
+		scenes := []func(context.Context, *machine){w.onlyTwoServers, w.failoverDuringCopy, w.failedCopies,
+			w.laggingDonor, w.passingObstacle}
 		for _, c := range []struct {
 			past
 			why string
@@ -157,6 +162,7 @@ func TestModelRebuild(t *testing.T) {
 			{past{refusal: errCascade, logged: []string{"DROP TABLE t"}}, "a statement of the type DROP"},
 			{past{refusal: errCascade, prepared: true}, "a prepared XA transaction"},
 			{past{refusal: errCascade, fewGrants: true}, "lacks SELECT"},
+			{past{refusal: errCascade, hidesEvents: true}, "lacks EVENT"},
 			{past{refusal: errCascade, table: []string{"table d.own", "InnoDB"}}, "lacks its table d.own"},
 			{past{refusal: errCascade, table: []string{"table d.m", "MEMORY"}}, "no rows of the MEMORY table d.m"},
 			{past{refusal: errCascade, filter: true}, "may have a binlog filter"},
@@ -226,6 +232,30 @@ func (w *world) failoverDuringCopy(ctx context.Context, old *machine) {
 	w.locked(func() { w.machine(followedIn(w.settings).Server).crash() })
 	sw := w.finish(ctx, roster.Switch{Failover: true, Seconds: 60})
 	w.until("the failover ends during the copy", func() bool { return sw.Step == roster.StepDone && old.cloning })
+	w.rebuiltOnce(old)
+}
+
+// laggingDonor: a copy that is older than the server would not end the rebuild, so it would be repeated.
+func (w *world) laggingDonor(ctx context.Context, old *machine) {
+	var donor *machine
+	w.locked(func() {
+		donor = w.machines[slices.IndexFunc(w.machines, func(m *machine) bool { return m != old })]
+		donor.lags = true
+	})
+	w.until("the replica lags", func() bool { return !donor.executed.ContainsSet(old.executed) })
+	w.returnWith(old, past{refusal: errCascade})
+	w.left(ctx, old, "has not applied")
+	w.locked(func() { donor.lags = false })
+	w.rebuiltOnce(old)
+}
+
+// passingObstacle: a short obstacle between two copies does not leave the server without data.
+func (w *world) passingObstacle(_ context.Context, old *machine) {
+	w.returnWith(old, past{refusal: errCascade, failsCopy: true})
+	w.until("the copy begins", func() bool { return old.cloning })
+	w.locked(func() { old.fewGrants = true })
+	time.Sleep(copyTime + 5*time.Second)
+	w.locked(func() { old.fewGrants, old.failsCopy, old.copies = false, false, 0 })
 	w.rebuiltOnce(old)
 }
 

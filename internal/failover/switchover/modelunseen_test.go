@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -37,7 +38,7 @@ func (w *world) acceptUnseen(ctx context.Context) {
 
 func (w *world) unseenScenes() []func(context.Context, *machine) {
 	scenes := []func(context.Context, *machine){w.lostPower, w.unseenBypass, w.unseenEmergency, w.olderRecord,
-		w.writtenAfterFence}
+		w.writtenAfterFence, w.uninspectedEmergency, w.noRoom}
 	confirm := func(m *machine) { m.confirmAlone(new(gtid.Set)) }
 	for _, c := range []struct {
 		behindCut func(*machine)
@@ -110,6 +111,47 @@ func (w *world) unseenEmergency(ctx context.Context, old *machine) {
 	w.expect(w.leading().runner.fleet.Store.StoreEmergency(ctx) == nil, "the emergency is not stored")
 	w.locked(old.start)
 	w.left(ctx, old, roster.InEmergency)
+}
+
+// uninspectedEmergency: only the mark at the server shows the emergency, and no inspection has seen it.
+func (w *world) uninspectedEmergency(ctx context.Context, old *machine) {
+	w.setRejoin(ctx, variable.RejoinClean)
+	time.Sleep(surveyEvery + time.Second) // the leader has searched all servers for marks
+	w.lose(old, verdict.EndUnknown)
+	w.locked(func() {
+		old.start()
+		old.marked = true
+	})
+	w.left(ctx, old, "the setting rejoin is clean")
+	w.setRejoin(ctx, variable.RejoinRewind)
+	w.left(ctx, old, roster.InEmergency)
+	w.locked(func() { old.marked = false })
+}
+
+// noRoom: a rewind that the cluster cannot store is tried again and again, but does not fill the archive.
+func (w *world) noRoom(ctx context.Context, old *machine) {
+	store := w.leading().runner.fleet.Store
+	put := func(value func(any) json.RawMessage) {
+		err := store.Update(ctx, func(*roster.Roster) (roster.Change, error) {
+			change := roster.Change{}
+			for i := range uint64(100) {
+				r := roster.RewindRecord{ID: 1000 + i, Step: roster.RewindReverse}
+				change[r.Key()] = value(r)
+			}
+			return change, nil
+		})
+		w.expect(err == nil, "the rewinds of other servers: %v", err)
+	}
+	w.lose(old, verdict.EndUnknown)
+	put(meta.Encode)
+	w.locked(func() {
+		w.archived = gtid.Set{}
+		old.start()
+	})
+	w.left(ctx, old, "unfinished rewinds use all space")
+	w.until("the archive is empty", func() bool { return w.archived.IsEmpty() })
+	put(func(any) json.RawMessage { return nil })
+	w.rejoined(old)
 }
 
 // olderRecord: 0.5.0 has stored only the first doubt.
