@@ -1,189 +1,255 @@
 package failover
 
 import (
-	"cmp"
-	"context"
 	"flag"
 	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
 	"slices"
-	"sync/atomic"
+	"strings"
 	"testing"
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/mysql/wire"
+	"kingbus/internal/failover/roster"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/seed"
 	"kingbus/test/kit/wait"
 )
 
 var unattendedKills = flag.Int("kills", 0,
-	"how often TestUnattended kills the source of each of four versions; 0: three times, of two versions")
+	"how often TestUnattended loses the source of each of four versions; 0: fixed cases, with two versions")
 
-// TestUnattended kills the source of two servers again and again, while 8 applications write through primary-listen.
-// A supervisor starts it again. After the set-up, no command changes the cluster. The servers have no CLONE plugin.
+// TestUnattended loses the source again and again, while 8 applications write through primary-listen. A supervisor
+// restarts the servers. No confirmed commit may be lost, and the tables must be equal.
 func TestUnattended(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
+	run := func(name string, flavours []mysqltest.Flavour, play func(*unattended)) {
+		for _, flavour := range flavours {
+			t.Run(name+"-"+string(flavour), func(t *testing.T) {
+				u := startUnattended(t, flavour)
+				play(u)
+				u.compare()
+			})
+		}
+	}
 	flavours := []mysqltest.Flavour{mysqltest.MySQL84, mysqltest.MariaDB118}
 	if *unattendedKills > 0 {
-		flavours = append(flavours, mysqltest.MySQL80, mysqltest.MySQL97)
+		run("random", append(flavours, mysqltest.MySQL80, mysqltest.MySQL97), (*unattended).playRandom)
+		return
 	}
-	for _, flavour := range flavours {
-		t.Run(string(flavour), func(t *testing.T) {
-			u, r, kills := startUnattended(t, flavour), seed.Rand(t), cmp.Or(*unattendedKills, 3)
-			book := rig.NewBook(t)
-			for i := range 8 {
-				address := u.c.Nodes[u.c.Names[i%len(u.c.Names)]].Primary()
-				book.StartWriter(func(ctx context.Context) { u.write(ctx, book, address) })
-			}
-			for round := range kills {
-				book.AwaitNext()
-				took := u.kill(rig.Between(r, 200*time.Millisecond, 600*time.Millisecond))
-				t.Logf("kill %d of %s: protected %s after its start; %d rewinds so far", round+1, u.servers[1].Name,
-					took.Round(time.Millisecond), u.rewinds())
-			}
-			book.AwaitNext()
-			book.Stop()
-			u.awaitEqualGTIDs()
-			book.Check(u.servers[0], true)
-			rig.SameTables(t, u.servers[0], u.servers[1])
-			t.Logf("%d kills, %d rewinds, %d confirmed commits; none is lost, and the tables are equal",
-				kills, u.rewinds(), book.Count())
-		})
-	}
+	run("heals", flavours, (*unattended).playHealing)
+	run("doubts", need.More(t, nil, flavours), (*unattended).playDoubts)
 }
 
-// unattended is a cluster with two servers.
-type unattended struct {
-	t       *testing.T
-	c       *rig.Cluster
-	servers []*mysqltest.Instance // the source first
-	// rush makes the applications write without a pause, so that a kill finds commits in progress.
-	rush atomic.Bool
-}
-
-// unattendedTables make each commit insert, update and delete rows. An errant update that stays, or a trigger that
-// fires during a rewind, leaves the tables different.
-const unattendedTables = `CREATE DATABASE d; CREATE TABLE d.t (id BIGINT PRIMARY KEY);
-	CREATE TABLE d.sums (id INT PRIMARY KEY, total BIGINT, at TIMESTAMP(6) DEFAULT NOW(6) ON UPDATE NOW(6));
-	CREATE TABLE d.queue (id BIGINT PRIMARY KEY, note JSON);
-	CREATE TRIGGER d.adds AFTER INSERT ON d.t FOR EACH ROW INSERT INTO d.sums (id, total)
-		VALUES (NEW.id DIV 200 * 20 + NEW.id MOD 20, NEW.id) ON DUPLICATE KEY UPDATE total = total + NEW.id;
-	CREATE TRIGGER d.puts AFTER INSERT ON d.t FOR EACH ROW INSERT INTO d.queue VALUES (NEW.id, JSON_ARRAY(NEW.id));
-	CREATE TRIGGER d.takes AFTER INSERT ON d.t FOR EACH ROW DELETE FROM d.queue WHERE id = NEW.id - 30;
-	CREATE USER app IDENTIFIED BY 'app'; GRANT INSERT ON d.* TO app`
-
-func startUnattended(t *testing.T, flavour mysqltest.Flavour) *unattended {
-	u, dir := &unattended{t: t}, rig.Dir(t)
-	var args []string
-	follow := "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = %d, SOURCE_USER = 'repl', " +
-		"SOURCE_PASSWORD = '%s', SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1; START REPLICA"
-	if flavour.MariaDB() {
-		args = []string{
-			"--read-only=ON", "--log-slave-updates", "--gtid-strict-mode", "--rpl-semi-sync-master-enabled=ON",
-			"--rpl-semi-sync-master-timeout=4294967295", "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
-			"--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
-		}
-		follow = "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = %d, MASTER_USER = 'repl', " +
-			"MASTER_PASSWORD = '%s', MASTER_USE_GTID = slave_pos; SET GLOBAL rpl_semi_sync_master_enabled = OFF; " +
-			"START SLAVE"
-	}
-	for _, name := range []string{"db1", "db2"} {
-		inst := rig.StartSource(t, dir, mysqltest.Options{
-			Name: name, Flavour: flavour, Own: true, Persist: true,
-			Args: append([]string{"--transaction-isolation=READ-COMMITTED"}, args...),
-		})
-		rig.Execute(t, inst, fmt.Sprintf("SET sql_log_bin = 0; CREATE USER dba IDENTIFIED BY '%s'; "+
-			"GRANT ALL ON *.* TO dba WITH GRANT OPTION", rig.Password))
-		u.servers = append(u.servers, inst)
-	}
-	source, replica := u.servers[0], u.servers[1]
-	rig.Execute(t, replica, fmt.Sprintf(follow, source.Port, rig.Password))
-	u.c = rig.NewCluster(t, dir, source, 3, "--failover=auto", "--rejoin=rewind", "--failover-limit=1000",
-		"--primary-listen=127.0.0.1:0")
-	rig.Execute(t, source, unattendedTables)
-	u.c.AwaitLeader().Insist("server", "prepare", named(source), named(replica), "--user=dba", "--password-file",
-		rig.PasswordFile(t, dir), "--yes", "--no-clone")
-	if flavour.MariaDB() {
-		u.c.AwaitLeader().Insist("finding", "accept", "mariadb_rewind")
-		u.awaitEqualGTIDs()
-		// kingbus sees the configured semi-sync only after a start.
-		if err := replica.Restart(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		rig.AwaitValue(t, replica, "SELECT @@GLOBAL.rpl_semi_sync_master_enabled", "0")
-	}
+// playHealing has cases that need no command.
+func (u *unattended) playHealing() {
+	old := u.source()
+	u.inRush(old, 300*time.Millisecond, func() { u.crash(old) })
 	u.awaitProtection()
-	return u
-}
-
-// write is an application.
-func (u *unattended) write(ctx context.Context, book *rig.Book, address string) {
-	for ; ctx.Err() == nil; rig.Pause(ctx, 100*time.Millisecond) {
-		c, err := wire.Dial(ctx, wire.ClientConfig{
-			Address: address, User: "app", Password: []byte("app"), TLSMode: wire.TLSPreferred,
-			ReadTimeout: time.Minute,
-		})
-		if err != nil {
-			continue
+	u.heals(plainChange, (*mysqltest.Instance).Kill, roster.RewindDone)
+	if !u.maria {
+		u.heals(cascadingChange, (*mysqltest.Instance).Kill, roster.RewindRebuilt)
+	}
+	if need.More(u.t, false, true) {
+		u.heals(plainChange, func(*mysqltest.Instance) {}, roster.RewindDone)
+		if !u.maria {
+			u.heals(largeChange, func(*mysqltest.Instance) {}, roster.RewindRebuilt)
+			u.interruptCopy()
 		}
-		for ctx.Err() == nil && book.Insert(ctx, c, "app") == nil {
-			if !u.rush.Load() {
-				rig.Pause(ctx, 2*rig.Pace)
-			}
-		}
-		_ = c.Close()
 	}
 }
 
-// kill kills the source after a rush, and returns the time from its start until the cluster is protected again.
-// The supervisor waits for the failover: these servers start so quickly that they could remain the source.
-func (u *unattended) kill(rush time.Duration) time.Duration {
+// heals expects that kingbus removes a change which waited behind a cut, and that it keeps the transaction.
+func (u *unattended) heals(change string, behindCut func(*mysqltest.Instance), want roster.RewindStep) {
 	u.t.Helper()
-	if !u.servers[0].Server.Flavour.MariaDB() { // like a disk that takes time to sync, until the restart
-		rig.Execute(u.t, u.servers[0], "SET GLOBAL binlog_group_commit_sync_delay = 10000")
-	}
-	u.rush.Store(true)
-	rig.Pause(u.t.Context(), rush)
-	u.servers[0].Kill()
-	u.rush.Store(false)
-	slices.Reverse(u.servers)
-	u.c.AwaitOnLeader("another source", func(s api.Status) bool { return s.Source.ServerID == u.servers[0].ServerID })
-	began := time.Now()
-	rig.Restart(u.t, u.servers[1])
+	old, mark := u.loseWith(change, behindCut)
 	u.awaitProtection()
-	return time.Since(began)
-}
-
-func (u *unattended) awaitProtection() {
-	u.t.Helper()
-	wait.For(u.t, "check to say yes", rig.Paced(rig.CommandPause, func() error {
-		out, err := u.c.AwaitLeader().Run("check", "--goal=no-loss,failover")
-		return wait.That(err == nil, "%v\n%s", err, out)
-	}))
-}
-
-func (u *unattended) rewinds() (n uint64) {
-	u.c.AwaitOnLeader("its status", func(s api.Status) bool {
-		if s.Rewinds != nil {
-			n = s.Rewinds.Last.ID
+	w := u.lastRewind()
+	if w.Server != old.Name || w.Step != want || !w.Automatic || w.Archived == "" {
+		u.t.Fatalf("the last rewind is %+v, want an automatic one of %s, archived and %s", w, old.Name, want)
+	}
+	n := u.c.AwaitLeader()
+	rig.Wants(u.t, n.Insist("events"), "no node has seen it crash", w.Archived)
+	for _, n := range u.c.Nodes {
+		if file := n.Insist("server", "rewinds", fmt.Sprint(w.ID), "--out=-"); !strings.Contains(file, mark) {
+			u.t.Errorf("the transactions of rewind %d at %s lack the change", w.ID, n.Name)
 		}
-		return true
+	}
+}
+
+// interruptCopy kills a server during a copy that takes longer than three requests of the leader.
+func (u *unattended) interruptCopy() {
+	old, _ := u.loseWith(cascadingChange, func(old *mysqltest.Instance) {
+		rig.Execute(u.t, old, "SET GLOBAL clone_max_data_bandwidth = 1")
 	})
-	return n
+	rig.AwaitValue(u.t, old, "SELECT COUNT(*) FROM performance_schema.clone_progress "+
+		"WHERE stage = 'FILE COPY' AND state = 'In Progress' AND begin_time < NOW() - INTERVAL 20 SECOND", "1")
+	old.Kill()
+	u.awaitProtection()
 }
 
-func (u *unattended) awaitEqualGTIDs() {
+// playRandom counts how often each kind of fault heals.
+func (u *unattended) playRandom() {
+	faults := []struct {
+		name       string
+		begin, end func(*mysqltest.Instance)
+	}{
+		{"killed", (*mysqltest.Instance).Kill, func(old *mysqltest.Instance) { rig.Restart(u.t, old) }},
+		{"cut off", u.cut, u.reconnect},
+		{"frozen", (*mysqltest.Instance).Pause, func(old *mysqltest.Instance) {
+			u.awaitFailover(old)
+			old.Resume()
+		}},
+		{"killed behind a cut", u.cut, func(old *mysqltest.Instance) {
+			rig.Pause(u.t.Context(), 100*time.Millisecond)
+			old.Kill()
+			u.reconnect(old)
+		}},
+	}
+	r, results := seed.Rand(u.t), map[string]int{}
+	for round := range *unattendedKills {
+		fault, old, before, began := faults[round%len(faults)], u.source(), u.lastRewind(), time.Now()
+		u.inRush(old, rig.Between(r, 200*time.Millisecond, 600*time.Millisecond), func() { fault.begin(old) })
+		fault.end(old)
+		result, why := "rejoined", u.awaitDecision(old)
+		switch w := u.lastRewind(); {
+		case why != "":
+			result = "left to an operator"
+			u.repair(old)
+		case w.ID != before.ID && w.Step == roster.RewindRebuilt:
+			result = "rebuilt"
+		case w.ID != before.ID:
+			result = "rewound"
+		case u.source() == old:
+			result = "stayed the source"
+		}
+		results[fault.name+": "+result]++
+		u.t.Logf("round %d, %s: %s was %s: %s %s", round+1, time.Since(began).Round(time.Second), old.Name, fault.name,
+			result, why)
+		u.book.Check(u.source(), false)
+		u.compareSettled(old)
+	}
+	for _, result := range slices.Sorted(maps.Keys(results)) {
+		u.t.Logf("%3d %s", results[result], result)
+	}
+}
+
+// compareSettled compares a former source with the source while applications write, because a later rebuild would
+// hide a difference. It takes only the rows that no application can still insert.
+func (u *unattended) compareSettled(old *mysqltest.Instance) {
 	u.t.Helper()
-	query := "SELECT @@GLOBAL.gtid_executed"
-	if u.servers[0].Server.Flavour.MariaDB() {
-		query = "SELECT @@GLOBAL.gtid_current_pos"
+	source := u.source()
+	query := "SELECT CONCAT_WS(' ', COUNT(*), SUM(id)) FROM d.t WHERE id <= " +
+		u.value(source, "SELECT MAX(id) FROM d.t")
+	wait.For(u.t, "equal rows", rig.Paced(rig.CommandPause, func() error {
+		got, want := u.value(old, query), u.value(source, query)
+		return wait.That(got == want, "%s has %s, and the source %s", old.Name, got, want)
+	}))
+	rig.AwaitValue(u.t, old, "SELECT (SELECT SUM(id) FROM d.t) - (SELECT SUM(total) FROM d.sums)", "0")
+}
+
+// awaitDecision returns why kingbus leaves a server to an operator, or "" once the cluster is protected.
+func (u *unattended) awaitDecision(old *mysqltest.Instance) (why string) {
+	u.t.Helper()
+	const patience = 15 * time.Second // kingbus tries again within 10 s
+	since := time.Now()
+	wait.For(u.t, "a decision about "+old.Name, rig.Paced(time.Second, func() error {
+		if why = u.whyLeft(old); why == "" {
+			since = time.Now()
+			return u.protected()
+		}
+		return wait.That(time.Since(since) > patience, "%s", why)
+	}))
+	return why
+}
+
+func (u *unattended) whyLeft(old *mysqltest.Instance) string {
+	list, _ := api.OpListServers.Call(u.t.Context(), u.c.AwaitLeader().API()) // the callers ask again
+	for _, l := range list {
+		for _, f := range l.Findings {
+			if l.Name == old.Name && f.ID == "not_rejoined" {
+				return f.Text
+			}
+		}
 	}
-	want, err := u.servers[0].QueryValue(u.t.Context(), query)
-	if err != nil {
-		u.t.Fatal(err)
+	if w := u.lastRewind(); w.Step == roster.RewindFailed {
+		return "its rewind has failed: " + w.Error
 	}
-	rig.AwaitValue(u.t, u.servers[1], query, want)
+	return ""
+}
+
+// repair does what the messages tell an operator.
+func (u *unattended) repair(old *mysqltest.Instance) {
+	u.t.Helper()
+	n := u.c.AwaitLeader()
+	if out, err := n.Run("server", "rejoin", old.Name, "--rewind"); err != nil {
+		u.t.Log(out)
+		if u.maria {
+			rig.RebuildMaria(u.t, u.source(), old)
+			n.Insist("server", "rejoin", old.Name)
+		} else {
+			n.Insist("server", "rejoin", old.Name, "--rebuild")
+			u.must(os.RemoveAll(filepath.Join(u.c.Dir, old.Name+"-surplus.binlog")))
+		}
+	}
+	u.awaitProtection()
+}
+
+// playDoubts has cases that must not heal.
+func (u *unattended) playDoubts() {
+	semiSync := "rpl_semi_sync_source_enabled"
+	if u.maria {
+		semiSync = "rpl_semi_sync_master_enabled"
+	}
+	before := u.lastRewind()
+	left := func(old *mysqltest.Instance, want string) {
+		u.t.Helper()
+		wait.For(u.t, "a refusal", rig.Paced(time.Second, func() error {
+			if w := u.lastRewind(); w.ID != before.ID && w.Automatic {
+				u.t.Fatalf("kingbus has begun %+v, want the refusal %q", w, want)
+			}
+			why := u.whyLeft(old)
+			return wait.That(strings.Contains(why, want), "the reason is %q, want %q", why, want)
+		}))
+		n := u.c.AwaitLeader()
+		check, _ := n.Run("check") // it fails if the cluster has no other replica
+		rig.Wants(u.t, check, "not_rejoined")
+		rig.Wants(u.t, n.Insist("events"), want)
+	}
+
+	old, _ := u.loseWith(plainChange, func(old *mysqltest.Instance) {
+		rig.Execute(u.t, old, fmt.Sprintf("SET GLOBAL %s = OFF", semiSync))
+		rig.AwaitValue(u.t, old, "SELECT COUNT(*) FROM d.marks", "1")
+		rig.Execute(u.t, old, fmt.Sprintf("SET GLOBAL %s = ON", semiSync))
+	})
+	left(old, "did not all wait for semi-sync")
+	u.repair(old)
+
+	old, _ = u.loseWith(plainChange, func(old *mysqltest.Instance) { u.must(old.Restart(u.t.Context())) })
+	left(old, "its binlog shows a normal stop")
+	u.repair(old)
+
+	if !u.maria {
+		rig.Execute(u.t, u.source(), "SET sql_log_bin = 0; CREATE TABLE d.own (id INT PRIMARY KEY)")
+		old, _ = u.loseWith(cascadingChange, (*mysqltest.Instance).Kill)
+		left(old, "lacks its table d.own")
+		u.repair(old)
+	}
+
+	old = u.source()
+	rig.Execute(u.t, old, "CREATE TABLE d.legacy (id INT PRIMARY KEY, price INT) ENGINE = MyISAM; "+
+		"INSERT INTO d.legacy VALUES (1, 10), (2, 10), (3, 10); FLUSH LOCAL TABLES d.legacy")
+	u.background(old, "UPDATE d.legacy SET price = SLEEP(IF(id = 3, 1000, 0))")
+	rig.AwaitValue(u.t, old, "SELECT COUNT(*) FROM information_schema.processlist "+
+		"WHERE state = 'User sleep' AND info LIKE 'UPDATE d.legacy%'", "1")
+	u.crash(old)
+	left(old, "d.legacy")
+	u.repair(old)
+	rig.Execute(u.t, u.source(), "DROP TABLE d.legacy")
+	u.c.AwaitLeader().Insist("finding", "accept", "crashed_tables", old.Name)
 }

@@ -47,7 +47,7 @@ func NewHosts(t *testing.T, names ...string) *Hosts {
 		pid, err := strconv.Atoi(id)
 		return err == nil && errors.Is(unix.Kill(pid, 0), unix.ESRCH)
 	})
-	prefix := fmt.Sprintf("%s%d-%s-", spaces, os.Getpid(), t.Name())
+	prefix := fmt.Sprintf("%s%d-%s-", spaces, os.Getpid(), strings.ReplaceAll(t.Name(), "/", "-"))
 	h := &Hosts{t: t, router: &Host{Name: "router", space: prefix + "router"}, All: map[string]*Host{}}
 	t.Cleanup(func() { removeHosts(t, func(name string) bool { return strings.HasPrefix(name, prefix) }) })
 	script := fmt.Sprintf(`set -e
