@@ -81,7 +81,7 @@ func (c *Contents) addPayload(event io.Reader, checksum binlog.Checksum) error {
 	}
 	for {
 		head, err := payload.Next()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return err
