@@ -56,7 +56,7 @@ func (a *Archive) Covers(st instance.State) error {
 
 // judgePosition refuses a replica that may have data without their GTIDs. A replay would apply those twice.
 func judgePosition(now stream.Status, st instance.State) error {
-	if st.Channel == nil || st.ServerID == now.Source.ServerID {
+	if st.Channel == nil || !st.MariaDB() && st.UUID == now.Source.UUID || st.ServerID == now.Source.ServerID {
 		return nil
 	}
 	at := health.Mark{UUID: now.Source.UUID, Executed: now.Executed.Subtract(now.Imports.GTIDs())}

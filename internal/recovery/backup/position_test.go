@@ -21,5 +21,9 @@ func TestJudgePosition(t *testing.T) {
 		if err := judgePosition(now, st); (err == nil) != fit {
 			t.Errorf("%s: got %v", executed, err)
 		}
+		st.UUID = uuid
+		if err := judgePosition(now, st); err != nil {
+			t.Errorf("the source with a leftover channel: %v", err)
+		}
 	}
 }
