@@ -101,8 +101,8 @@ func (c Conn) EndOf(ctx context.Context, from binlog.Position) (FileEnd, error) 
 // that the account may not see.
 func (c Conn) NonTransactional(ctx context.Context) ([]string, error) {
 	return instance.Column(ctx, c, "SELECT CONCAT(table_schema, '.', table_name) AS unrecovered "+
-		"FROM information_schema.tables WHERE engine IN ('MyISAM', 'Aria', 'CSV', 'ARCHIVE') "+
-		"AND table_schema NOT IN "+instance.SystemSchemas+" ORDER BY 1 LIMIT 100")
+		"FROM information_schema.tables WHERE engine IN "+instance.NonTransactionalEngines+
+		" AND table_schema NOT IN "+instance.SystemSchemas+" ORDER BY 1 LIMIT 100")
 }
 
 // UseGTID makes the source log a transaction that changes nothing. A server that has become read-only would log it,

@@ -21,12 +21,8 @@ import (
 // With kingbus_rejoin = rebuild, the leader replaces a rewind by a copy. The record is that of a rewind, at the step
 // roster.RewindCopy. So the server is barred in the same way, and no failover waits for it.
 
-const (
-	// maxScanned is the size of tables without a key from which a rewind may not end within its time limit.
-	maxScanned = 256 << 20
-	// maxCopies limits how often the leader starts the copy.
-	maxCopies = 3
-)
+// maxCopies limits how often the leader starts the copy.
+const maxCopies = 3
 
 func (a *Automatic) rebuilds(s mysqlctl.Server) bool {
 	return a.fleet.Host.Variables().Rejoin == variable.RejoinRebuild && !s.Maria() &&
@@ -38,7 +34,8 @@ func (a *Automatic) preferCopy(
 	ctx context.Context, s mysqlctl.Server, d *draft, contents mysqlctl.Contents, drafted error,
 ) error {
 	var refusal *mysqlctl.RewindRefusal
-	needed := errors.As(drafted, &refusal) && refusal.Rebuildable || drafted == nil && d.Plan.Scanned > maxScanned
+	needed := errors.As(drafted, &refusal) && refusal.Rebuildable ||
+		drafted == nil && d.Plan.Scanned > health.LargeKeyless
 	if !needed || !a.rebuilds(s) {
 		return drafted
 	}
