@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
-	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/recovery"
@@ -46,21 +45,11 @@ func Await(
 }
 
 // Covers returns restore.ErrUnarchived unless the archive knows all transactions of a server, or needs none.
-// It also refuses a replica whose GTIDs may lack some of its transactions.
 func (a *Archive) Covers(st instance.State) error {
 	if set := unarchived(a.status(), st); !set.IsEmpty() && !a.alone() {
 		return fmt.Errorf("%w: %s", restore.ErrUnarchived, set.Brief(shownGTIDs))
 	}
-	return judgePosition(a.status(), st)
-}
-
-// judgePosition refuses a replica that may have data without their GTIDs. A replay would apply those twice.
-func judgePosition(now stream.Status, st instance.State) error {
-	if st.Channel == nil || !st.MariaDB() && st.UUID == now.Source.UUID || st.ServerID == now.Source.ServerID {
-		return nil
-	}
-	at := health.Mark{UUID: now.Source.UUID, Executed: now.Executed.Subtract(now.Imports.GTIDs())}
-	return health.OfPosition(st, at).Refusal()
+	return nil
 }
 
 func unarchived(now stream.Status, st instance.State) gtid.Set {

@@ -177,6 +177,9 @@ func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error
 	if err := a.Covers(st); err != nil { // the position of a MariaDB does not show all of them
 		return err
 	}
+	if err := judgePosition(now, st); err != nil {
+		return err
+	}
 	followed := st.UUID == now.Source.UUID || st.MariaDB() && st.ServerID == now.Source.ServerID
 	if st.ReadOnly && st.Channel == nil && !followed {
 		return errUnattached
@@ -197,4 +200,13 @@ func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error
 	}
 	c.History = n
 	return nil
+}
+
+// judgePosition refuses a replica that may have data without their GTIDs. A replay would apply those twice.
+func judgePosition(now stream.Status, st instance.State) error {
+	if st.Channel == nil || !st.MariaDB() && st.UUID == now.Source.UUID || st.ServerID == now.Source.ServerID {
+		return nil
+	}
+	at := health.Mark{UUID: now.Source.UUID, Executed: now.Executed.Subtract(now.Imports.GTIDs())}
+	return health.OfPosition(st, at).Refusal()
 }
