@@ -139,8 +139,14 @@ func (v *vault) awaitArchive() {
 	all, err := gtid.ParseAnySet(v.source().query(v.pick("SELECT @@gtid_executed", "SELECT @@gtid_binlog_pos"))[0][0])
 	must(v.t, err)
 	committed := time.Now()
+	fresh := func(s api.Status) bool { return s.Archive.Newest.After(committed) }
 	v.node.Await("the archive has everything", func(s api.Status) bool {
-		return s.Stream.Executed.ContainsSet(all) && s.Archive.BehindBytes == 0 && s.Archive.Newest.After(committed)
+		// With a stopped channel at the source, Newest stands still. Another file then shows that the status is fresh.
+		if u := s.Source.Upstream; u != nil && u.Stale != "" && !committed.IsZero() {
+			v.source().query("FLUSH LOCAL BINARY LOGS")
+			committed, fresh = time.Time{}, func(now api.Status) bool { return now.Archive.Files > s.Archive.Files }
+		}
+		return s.Stream.Executed.ContainsSet(all) && s.Archive.BehindBytes == 0 && fresh(s)
 	})
 }
 
