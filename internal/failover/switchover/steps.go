@@ -228,9 +228,13 @@ func (r *Runner) enableEvents(ctx context.Context, source mysqlctl.Server) error
 
 func (r *Runner) attachOld(ctx context.Context, sw *roster.Switch, old, source mysqlctl.Server) error {
 	err := r.rejoiner.AttachServer(ctx, old, false, r.still(sw))
-	if err != nil {
+	_, awaited := r.rejoiner.Awaited(old.Name)
+	if awaited && sw.Automatic && errors.Is(err, rejoin.ErrSurplus) { // it is fenced, and may need no operator
+		err = fmt.Errorf("%s is the source now. The old source is read-only, but not a replica yet: %w; "+
+			"`kingbus server list` shows whether kingbus rejoins it by itself", source.Name, rejoin.ErrSurplus)
+	} else if err != nil {
 		next := "`kingbus server rejoin " + input.Shell(old.Name) + "` tries again"
-		if _, awaited := r.rejoiner.Awaited(old.Name); awaited {
+		if awaited {
 			next = "kingbus tries again by itself, and `kingbus server list` shows the result"
 		}
 		err = fmt.Errorf("%s is the source now. The old source is not a replica yet: %w; %s", source.Name, err, next)
