@@ -59,7 +59,8 @@ func (s *site) signalAt(cmd *exec.Cmd, step string, sig syscall.Signal, code int
 			sent = true
 		}
 	}
-	if err := cmd.Wait(); !sent || cmd.ProcessState.ExitCode() != code {
+	err = cmd.Wait()
+	if !sent || cmd.ProcessState.ExitCode() != code {
 		s.Fatalf("%v at %q (sent: %t): got %v, want the exit code %d", sig, step, sent, err, code)
 	}
 }
