@@ -73,7 +73,8 @@ type softMount struct {
 }
 
 func (s *softMount) Put(ctx context.Context, name string, body io.Reader) error {
-	if err := s.Store.Put(ctx, name, body); time.Now().After(s.until) {
+	err := s.Store.Put(ctx, name, body)
+	if time.Now().After(s.until) {
 		return err
 	}
 	return syscall.EIO
