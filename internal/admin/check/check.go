@@ -32,7 +32,7 @@ type Report struct {
 	Obstacles []health.Finding `json:"obstacles"`
 	// Warnings block no goal.
 	Warnings []health.Finding `json:"warnings"`
-	// Remarks say what the privileges of kingbus hide from the check. They block no goal.
+	// Remarks say what the privileges of kingbus hide from the check, or offer an option. They block no goal.
 	Remarks []health.Finding `json:"remarks,omitempty"`
 	// Undo counts for none of the other fields. Older nodes leave it out.
 	Undo *Undo `json:"undo,omitempty"`
