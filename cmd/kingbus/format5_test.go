@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -34,7 +33,7 @@ func TestFormat6(t *testing.T) {
 // stored addresses, so it runs where no other program can have them.
 func TestFormat7(t *testing.T) {
 	t.Parallel()
-	if isolated(t) {
+	if need.OwnNetwork(t) {
 		openStored(t, "format7", "mysql-rewind", "mariadb-backup")
 	}
 }
@@ -73,27 +72,6 @@ func openStored(t *testing.T, format string, names ...string) {
 			}
 		})
 	}
-}
-
-// isolated reports whether the test runs in a network namespace of its own. If not, it runs the test in one, and
-// the caller has nothing more to do.
-func isolated(t *testing.T) bool {
-	t.Helper()
-	const inside = "KINGBUS_TEST_ISOLATED"
-	need.Root(t)
-	ip := need.Program(t, "ip")
-	if os.Getenv(inside) != "" {
-		if out, err := exec.Command(ip, "link", "set", "lo", "up").CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-		return true
-	}
-	cmd := exec.CommandContext(t.Context(), "unshare", "--net", os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), inside+"=1")
-	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" ") {
-		t.Fatalf("in a network namespace: %v\n%s", err, out)
-	}
-	return false
 }
 
 // checkStored checks that the node has the lines of expected.txt, and accepts the stored passwords.

@@ -9,13 +9,17 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // loggedIn returns both ends of a new connection through the port, after a login without TLS.
 func loggedIn(t *testing.T, address string, source net.Listener) (client, server *net.TCPConn) {
 	t.Helper()
 	open := opened(t)
-	client, server = open(net.Dial("tcp", address)).(*net.TCPConn), open(source.Accept()).(*net.TCPConn)
+	sharing := net.Dialer{Control: sharePort} // Linux may give a client the same port as the node
+	client, server = open(sharing.Dial("tcp", address)).(*net.TCPConn), open(source.Accept()).(*net.TCPConn)
 	send(t, server, client, packet(10, 74))
 	send(t, client, server, packet(1, 100))
 	send(t, server, client, packet(okPacket, 7))
@@ -43,6 +47,9 @@ func timeWaits(t *testing.T, to net.Addr) int {
 
 // TestShortConnections: short connections keep few local ports of the node, even if the node closes first.
 func TestShortConnections(t *testing.T) {
+	if !need.OwnNetwork(t) { // the node cannot name a port that a socket of another program has, too
+		return
+	}
 	for _, quit := range []bool{true, false} {
 		source, f := listen(t), forwarder(noLogin, exempt)
 		f.Target(source.Addr().String())
@@ -66,6 +73,11 @@ func TestShortConnections(t *testing.T) {
 				}
 				_ = server.Close()
 			}
+			wait.For(t, "the end of the connections", func() error {
+				f.mu.Lock()
+				defer f.mu.Unlock()
+				return wait.That(len(f.open) == 0, "%d are open", len(f.open))
+			})
 		}
 		stop()
 		if n := timeWaits(t, source.Addr()); n > sparedPorts+2*atOnce {
