@@ -83,12 +83,13 @@ func run(ctx context.Context, command string, o options, out io.Writer) error {
 			return err
 		}
 		if r.run(ctx, firstPass()) {
-			r.runAll(ctx, append(planRest(r.results), planVersions(r.results, olderVersions[:1], versioned)...))
+			older := planVersions(r.results, olderVersions[:1], versioned, need.AttrEachVersion)
+			r.runAll(ctx, append(planRest(r.results), older...))
 			r.results.reportSkipped(out, inCI())
 		}
 	case "versions":
 		if r.run(ctx, firstPass()) {
-			r.runAll(ctx, planVersions(r.results, olderVersions, versioned))
+			r.runAll(ctx, planVersions(r.results, olderVersions, versioned, need.AttrEachVersion, need.AttrMoreVersions))
 		}
 	case "soak":
 		if err := checkMachine(out); err != nil {

@@ -83,14 +83,14 @@ func planRest(r *results) []job {
 // differs most.
 var olderVersions = []string{"mysql-8.0", "mysql-8.4"}
 
-// planVersions returns the jobs with older versions of MySQL. They run the tests that declare it, or all
-// tests with servers that match a regexp.
-func planVersions(r *results, versions []string, match *regexp.Regexp) (jobs []job) {
+// planVersions returns the jobs with older versions of MySQL. They run the tests with one of the attributes, or
+// all tests with servers that match a regexp.
+func planVersions(r *results, versions []string, match *regexp.Regexp, attributes ...string) (jobs []job) {
 	for _, version := range versions {
 		model := job{label: version, env: []string{"KINGBUS_TEST_MYSQLD=" + version}}
 		jobs = append(jobs, plan(r, model, func(id testID, t *test) bool {
 			if match == nil {
-				return t.needs[need.AttrEachVersion]
+				return slices.ContainsFunc(attributes, func(a string) bool { return t.needs[a] })
 			}
 			return id == id.top() && t.below[need.AttrServers] && match.MatchString(id.name)
 		})...)

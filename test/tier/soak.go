@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -77,7 +78,8 @@ func nextKind(kinds []*kind) (next *kind) {
 func planRepetitions(r *results) []job {
 	model := job{label: need.TierSoak, env: []string{need.Variable + "=" + need.TierSoak}}
 	more := plan(r, model, func(id testID, t *test) bool { return id == id.top() && t.incomplete() })
-	return append(more, planVersions(r, olderVersions[1:], nil)...)
+	return slices.Concat(more, planVersions(r, olderVersions[1:], nil, need.AttrEachVersion),
+		planVersions(r, olderVersions, nil, need.AttrMoreVersions))
 }
 
 func planSoak(r *results, binary string) []*kind {

@@ -65,7 +65,10 @@ func TestPlan(t *testing.T) {
 		{planRest(r.results), []string{
 			"all: TestMixed TestReal TestSized", "race: FuzzRead TestMixed TestServer TestUnit",
 		}},
-		{planVersions(r.results, olderVersions, nil), []string{"mysql-8.0: TestReal/9.7", "mysql-8.4: TestReal/9.7"}},
+		{planVersions(r.results, olderVersions, nil, need.AttrEachVersion), []string{
+			"mysql-8.0: TestReal/9.7", "mysql-8.4: TestReal/9.7",
+		}},
+		{planVersions(r.results, olderVersions, nil, need.AttrMoreVersions), nil},
 		{planVersions(r.results, olderVersions, regexp.MustCompile(".")), []string{
 			"mysql-8.0: TestReal TestServer", "mysql-8.4: TestReal TestServer",
 		}},

@@ -215,7 +215,7 @@ func (x *nightly) hang() *exec.Cmd {
 // TestBackupAcrossFailover loses the source while a backup of the only replica hangs, and then kills the
 // backup. The same command must work afterwards. At the end, a snapshot of the crashed server becomes a backup.
 func TestBackupAcrossFailover(t *testing.T) {
-	need.EachVersion(t)
+	need.MoreVersions(t)
 	rig.Declare(t)
 	t.Parallel()
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MySQL97, mysqltest.MariaDB118} {

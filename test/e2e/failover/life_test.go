@@ -26,7 +26,7 @@ type lifetime struct {
 
 // TestRotateAndLeave rotates the passwords across a failover, and then leaves kingbus.
 func TestRotateAndLeave(t *testing.T) {
-	need.EachVersion(t)
+	need.MoreVersions(t)
 	rotateAndLeave(t, mysqltest.Options{Persist: true, Own: true})
 }
 

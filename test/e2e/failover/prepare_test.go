@@ -183,7 +183,7 @@ func startDefault(t *testing.T, name string, args ...string) *mysqltest.Instance
 // TestPrepare prepares a source without GTIDs, its replica and an empty server, while a client
 // commits.
 func TestPrepare(t *testing.T) {
-	need.EachVersion(t)
+	need.MoreVersions(t)
 	rig.Declare(t)
 	t.Parallel()
 	db1 := startDefault(t, "db1", "--server-id=1", "--performance-schema-error-size=10000")

@@ -122,7 +122,7 @@ func (s *stopCommand) whileCommitsWait(stop func()) {
 
 // TestStopCommand: with the systemd drop-in, a stop of MySQL confirms no waiting commit.
 func TestStopCommand(t *testing.T) {
-	need.EachVersion(t)
+	need.MoreVersions(t)
 	rig.Declare(t)
 	t.Parallel()
 	s, long := newStopCommand(t), wait.Limit()

@@ -36,11 +36,12 @@ const Attribute = "needs"
 
 // The values of Attribute.
 const (
-	AttrServers     = "servers"
-	AttrLong        = "long"
-	AttrNoRace      = "no-race"
-	AttrEachVersion = "each-version"
-	AttrSeed        = "seed"
+	AttrServers      = "servers"
+	AttrLong         = "long"
+	AttrNoRace       = "no-race"
+	AttrEachVersion  = "each-version"
+	AttrMoreVersions = "more-versions"
+	AttrSeed         = "seed"
 )
 
 // Started is the key of the attribute that a test gets for each database server that it launches.
@@ -133,6 +134,12 @@ func NoRace(t testing.TB) {
 func EachVersion(t testing.TB) {
 	t.Helper()
 	t.Attr(Attribute, AttrEachVersion)
+}
+
+// MoreVersions is EachVersion for a long test: only `make soak` and `make versions` repeat it.
+func MoreVersions(t testing.TB) {
+	t.Helper()
+	t.Attr(Attribute, AttrMoreVersions)
 }
 
 // Root declares that the test needs the privileges of root.
