@@ -233,6 +233,38 @@ func (q *Query) TimeZone() []byte {
 	return r.Bytes(r.Uint(1))
 }
 
+// Databases returns the names of the databases that MySQL lists for parallel replicas. They point into StatusVars.
+func (q *Query) Databases() (names [][]byte) {
+	const timeZone, timeNames, databaseCharset, updatedTables, written, invoker, databases = 5, 7, 8, 9, 10, 11, 12
+	const tooMany = 254
+	_, rest := q.upToCharsets()
+	r := Reader{Rest: rest}
+	r.Bytes(6)
+	for {
+		switch r.Uint(1) {
+		case timeZone:
+			r.Bytes(r.Uint(1))
+		case timeNames, databaseCharset:
+			r.Bytes(2)
+		case updatedTables:
+			r.Bytes(8)
+		case written:
+			r.Bytes(4)
+		case invoker:
+			r.Bytes(r.Uint(1))
+			r.Bytes(r.Uint(1))
+		case databases:
+			for range r.Uint(1) % tooMany {
+				name, after, _ := bytes.Cut(r.Rest, []byte{0})
+				names, r.Rest = append(names, name), after
+			}
+			return names
+		default:
+			return nil
+		}
+	}
+}
+
 // upToCharsets returns sql_mode, and the status variables from the value of the character sets on, or nil.
 func (q *Query) upToCharsets() (mode uint64, rest []byte) {
 	const flags, sqlMode, autoIncrement, charsets, catalog, mariaCollations = 0, 1, 3, 4, 6, 131

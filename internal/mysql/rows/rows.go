@@ -45,6 +45,9 @@ func TableID(head []byte) uint64 {
 	return r.Uint(6)
 }
 
+// NoTable reports whether an id is that of a rows event that only ends its statement.
+func NoTable(id uint64) bool { return id == 1<<24-1 || id == 1<<48-1 }
+
 // Values decodes all cells of an image. It returns nil for the image that an insert or a delete lacks. After
 // 16 MiB of text, the remaining values are Cut, because compressed columns can give a short row a huge text.
 //

@@ -28,9 +28,28 @@ func (k Kind) ChangesRows() bool { return k == Insert || k == Update || k == Del
 // Name is the name of a table. If Table is "", it means all tables of the schema.
 type Name struct{ Schema, Table string }
 
+// Object is the kind of object that DDL defines.
+type Object string
+
+// The kinds of objects.
+const (
+	TableObject    Object = "table" // also an index or a sequence
+	DatabaseObject Object = "database"
+	OtherObject    Object = "other" // a view, a temporary table, a stored program, an account, a server and more
+)
+
+// Move means that a table gets the rows that another one had before the statement.
+type Move struct{ From, To Name }
+
 // Effect is what a statement changes.
 type Effect struct {
 	Kind Kind
+	// Object is "" unless the statement is CREATE, ALTER, DROP or RENAME of a known kind of object.
+	Object Object
+	// Database is the name of a DatabaseObject.
+	Database string
+	// Moves has the renamed tables, and those that exchange or convert a partition.
+	Moves []Move
 	// Tables has the tables that the statement names as its targets. For a join, it has all that take
 	// part. Triggers, views and stored functions can make a statement change rows of further tables.
 	Tables []Name
@@ -172,7 +191,7 @@ func (p *parser) name() string {
 }
 
 // table reads the name of a target.
-func (p *parser) table() {
+func (p *parser) table() Name {
 	p.Accept("IF EXISTS", "IF NOT EXISTS")
 	n := Name{p.schema, p.name()}
 	if p.AcceptOp(".") {
@@ -181,6 +200,7 @@ func (p *parser) table() {
 	if n.Table != "" {
 		p.Tables = append(p.Tables, n)
 	}
+	return n
 }
 
 // joined reads table references, up to one of some keywords. It skips conditions in parentheses and
@@ -227,42 +247,80 @@ func (p *parser) definition(verb string) {
 	replaces := p.Accept("OR REPLACE")
 	p.Accept("ONLINE")
 	ignores := p.Accept("IGNORE") // a new unique key then deletes the duplicates
+	modifiers := p.At
 	what := p.skipTo("TABLE", "TABLES", "SEQUENCE", "VIEW", "INDEX", "DATABASE", "SCHEMA", "USER", "ROLE", "TEMPORARY",
 		"TRIGGER", "PROCEDURE", "FUNCTION", "EVENT", "PACKAGE", "LIBRARY", "SERVER", "TABLESPACE", "LOGFILE",
-		"INSTANCE", "RESOURCE", "REFERENCE")
+		"INSTANCE", "RESOURCE", "REFERENCE", "POLICY")
+	p.Object = objectOf(what, p.At-1-modifiers)
 	switch what {
 	case "TABLE", "TABLES", "SEQUENCE", "VIEW":
 		p.Drops = verb == "DROP" || replaces
 		p.Removes = p.Drops || ignores
 		p.ifMissing = verb == "CREATE" && !replaces && p.Accept("IF NOT EXISTS")
-		p.table()
+		first := p.table()
 		if verb == "ALTER" && what == "TABLE" {
 			p.Alter = alter(*p)
 		}
 		if verb != "CREATE" {
-			p.furtherTables(verb)
+			p.furtherTables(verb, first)
 		}
 	case "INDEX":
 		p.Alter = new(Alter)
 		p.skipTo("ON")
 		p.table()
 	case "DATABASE", "SCHEMA":
+		p.Accept("IF EXISTS", "IF NOT EXISTS")
+		p.Database = p.schema
+		if verb != "ALTER" || !p.IsWord(0, databaseOptions...) {
+			p.Database = p.name()
+		}
 		if verb == "DROP" || replaces {
 			p.Removes, p.Drops = true, true
-			p.Accept("IF EXISTS")
-			p.Tables = append(p.Tables, Name{Schema: p.name()})
+			p.Tables = append(p.Tables, Name{Schema: p.Database})
 		}
 	case "USER", "ROLE":
 		p.Kind = Other
 	}
 }
 
+// databaseOptions can follow ALTER DATABASE in place of a name.
+var databaseOptions = []string{"DEFAULT", "CHARACTER", "CHAR", "CHARSET", "COLLATE", "ENCRYPTION", "READ", "COMMENT"}
+
+// objectOf returns the kind of object for its keyword, which has a number of modifiers before it.
+func objectOf(keyword string, modifiers int) Object {
+	switch keyword {
+	case "TABLE", "TABLES", "SEQUENCE", "INDEX":
+		if modifiers <= 1 { // a later keyword is in the body of an unknown kind
+			return TableObject
+		}
+	case "DATABASE", "SCHEMA":
+		if modifiers == 0 {
+			return DatabaseObject
+		}
+	case "":
+	default:
+		return OtherObject
+	}
+	return ""
+}
+
+// renamed records that a table gets another name. The statement may have renamed that table before.
+func (p *parser) renamed(from, to Name) {
+	if i := slices.IndexFunc(p.Moves, func(m Move) bool { return m.To == from }); i >= 0 {
+		p.Moves[i].To = to
+		return
+	}
+	p.Moves = append(p.Moves, Move{from, to})
+}
+
 // furtherTables reads the targets of ALTER, DROP or RENAME after the first one.
-func (p *parser) furtherTables(verb string) {
+func (p *parser) furtherTables(verb string, table Name) {
 	for p.more() {
 		switch {
-		case verb != "ALTER" && (p.AcceptOp(",") || p.Accept("TO")):
-			p.table()
+		case verb != "ALTER" && p.AcceptOp(","):
+			table = p.table()
+		case verb != "ALTER" && p.Accept("TO"):
+			p.renamed(table, p.table())
 		case p.Accept("DROP PARTITION", "TRUNCATE PARTITION", "EXCHANGE PARTITION", "CONVERT PARTITION",
 			"DISCARD TABLESPACE", "DISCARD PARTITION", "DROP SYSTEM VERSIONING"):
 			p.Removes = true
@@ -271,9 +329,14 @@ func (p *parser) furtherTables(verb string) {
 		case p.IsOp(1, "(") && p.Accept("CHECK"):
 			p.AddsCheck = true
 		case verb == "ALTER" && p.Accept("RENAME COLUMN", "RENAME INDEX", "RENAME KEY"):
-		case verb == "ALTER" && p.Accept("RENAME TO", "RENAME AS", "RENAME", "TABLE"): // TABLE: for a partition
+		case verb == "ALTER" && p.Accept("RENAME TO", "RENAME AS", "RENAME", "TO TABLE"): // the last: of a partition
 			p.AcceptOp("=")
-			p.table()
+			p.Moves = append(p.Moves, Move{table, p.table()})
+		case verb == "ALTER" && p.Accept("CONVERT TABLE"):
+			p.Moves = append(p.Moves, Move{p.table(), table})
+		case verb == "ALTER" && p.Accept("TABLE"): // of EXCHANGE PARTITION
+			other := p.table()
+			p.Moves = append(p.Moves, Move{table, other}, Move{other, table})
 		default:
 			p.Next()
 		}

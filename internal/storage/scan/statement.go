@@ -10,8 +10,8 @@ import (
 	"kingbus/internal/mysql/rows"
 )
 
-// maxStatement limits the text of a Statement, in bytes.
-const maxStatement = 1 << 20
+// MaxStatement limits the text of a Statement, in bytes.
+const MaxStatement = 1 << 20
 
 // Statement is a statement in the binlog. It is valid as long as its Event.
 type Statement struct {
@@ -33,7 +33,7 @@ type Statement struct {
 
 // StatementOf returns the statement of a QUERY event. server is the version in the file's FORMAT_DESCRIPTION.
 func StatementOf(q *binlog.Query, server string) Statement {
-	text := q.Text[:min(len(q.Text), maxStatement)]
+	text := q.Text[:min(len(q.Text), MaxStatement)]
 	mode, collation := q.Session()
 	return Statement{
 		Schema: string(q.Schema), Text: inUTF8(text, collation), Cut: len(text) < q.TextLength,
@@ -111,7 +111,7 @@ func (r *Reader) comment(e *Event) {
 	if e.Header.Type == binlog.TypeRowsQuery {
 		from++ // the length modulo 256
 	}
-	to := min(end, len(e.Data), from+maxStatement)
+	to := min(end, len(e.Data), from+MaxStatement)
 	if from < to {
 		r.statement = Statement{Text: string(e.Data[from:to]), Cut: to < end, Comment: true}
 		e.Statement = &r.statement

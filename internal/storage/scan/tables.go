@@ -59,9 +59,6 @@ func (t *tables) note(e *Event, index uint64, mariaDB bool) error {
 	return nil
 }
 
-// noTable is the id in a rows event that only ends its statement.
-const noTable = 1<<24 - 1
-
 // find sets the table of the rows event e.
 func (t *tables) find(e *Event) error {
 	id := rows.TableID(e.Data)
@@ -69,7 +66,7 @@ func (t *tables) find(e *Event) error {
 	switch {
 	case ok:
 		e.Table, e.TableMap = known.parsed, known.event
-	case id == noTable || id == 1<<48-1:
+	case rows.NoTable(id):
 		e.Change = ""
 	default:
 		return fmt.Errorf("%w: rows of the table %d, without its TABLE_MAP event", binlog.ErrMalformed, id)
