@@ -286,6 +286,8 @@ type Dump struct {
 	ServerID uint32
 	UUID     string // the replica's uuid; "" if it has sent none
 	Address  string // server id of the replica
+	// Partial means that the account has table grants. The replica lacks the rows of all other tables.
+	Partial bool
 	// Variable returns the value of a user variable that the replica has set, or "".
 	Variable func(name string) string
 	// From is where the dump begins in the served binlog. The replica has everything before it.

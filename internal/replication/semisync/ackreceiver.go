@@ -240,9 +240,10 @@ func (a *AckReceiver) AfterCommit(c hook.Commit) {
 
 // Start implements hook.Transmit. A replica that has registered as a semi-sync replica is one from
 // the first packet on, whether or not the source is on. Its request acknowledges everything before
-// the requested position, or the GTIDs in the request.
+// the requested position, or the GTIDs in the request. A partial replica gets the headers that it expects,
+// but is never asked, and nothing that it sends counts.
 func (a *AckReceiver) Start(d *hook.Dump) (hook.Transmission, error) {
-	if !registered(d) {
+	if !registered(d) || d.Partial {
 		return nil, nil
 	}
 	r := &reader{name: d.Name()}

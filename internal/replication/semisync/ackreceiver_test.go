@@ -217,6 +217,19 @@ func TestHaveAll(t *testing.T) {
 	}
 }
 
+// TestPartial: a replica with table grants gets its headers, but not even its request acknowledges anything.
+func TestPartial(t *testing.T) {
+	s := NewAckReceiver(acking.WaitSettings{}, files{"b.000001": 1}, slog.New(slog.DiscardHandler))
+	defer s.Close()
+	s.Tell(func(string, binlog.Position) {})
+	s.Configure(acking.WaitSettings{}, true)
+	d := *newDump(t, s, "whole", at("b.000001", 300))
+	d.UUID, d.Partial = "partial", true
+	if observer, err := s.Start(&d); observer != nil || err != nil || s.Header(&d) == nil || len(s.Have()) != 1 {
+		t.Errorf("observed: %v, %v, header %x, acknowledged: %v", observer != nil, err, s.Header(&d), s.Have())
+	}
+}
+
 // TestTimeout: the source falls back by itself when the timeout has passed.
 func TestTimeout(t *testing.T) { synctest.Test(t, testTimeout) }
 

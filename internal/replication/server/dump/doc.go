@@ -9,6 +9,7 @@
 //	place    the place in the binlog that the dump has reached
 //	skipped  what the client does not get
 //	maria    which transactions a client gets that uses the GTIDs of MariaDB
+//	partial  the dump of an account with table grants, which package tablefilter changes
 //
 // Except for the server id, a dump sends the same bytes as MySQL's sql/rpl_binlog_sender.cc. Tests
 // compare it with real servers. For the binlog of a MariaDB it follows MariaDB's sql/sql_repl.cc:
@@ -18,7 +19,7 @@
 // is certain. If necessary, it asks the cluster first (seek). Otherwise it waits for a limited
 // time, and then sends error 1053, after which the replica tries again.
 //
-// Clients get the source's own bytes, under the source's file names and positions. The exceptions
+// Whole dumps have the source's own bytes, under the source's file names and positions. The exceptions
 // are what MySQL itself generates for the wire (fake ROTATE, heartbeats) or changes there (created
 // and end_log_pos of a format description sent from the middle of a file). A replica without GTIDs
 // gets format descriptions with kingbus's own server id, so that IGNORE_SERVER_IDS works as it does

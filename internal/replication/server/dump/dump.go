@@ -81,6 +81,7 @@ type Dump struct {
 	skip    skipped
 	lineage lineage
 	filter  *mariaFilter // nil if the client has not sent a mariaRequest
+	partial *partial     // nil if the account has no table grants
 	// promoted is set if the source has a GTID of the mariaRequest only in gtid_slave_pos.
 	promoted *promotion
 	started  bool // something was sent, so errors include the position
@@ -112,6 +113,9 @@ func (s *Server) New(client Client, r Request) *Dump {
 	refusal := client.readMaria(&req, st.Source.Version)
 	if refusal == nil {
 		refusal = client.checkVariables(&req)
+	}
+	if refusal == nil {
+		refusal = client.checkPartial(&req)
 	}
 	from := s.cfg.Binlog
 	if client.End.File != "" {
@@ -253,6 +257,10 @@ func (d *Dump) send(ctx context.Context) error {
 			return err
 		}
 	}
+	if d.client.partial() {
+		d.partial = newPartial(d)
+		defer d.partial.filter.Close()
+	}
 	if err := d.start(from); err != nil {
 		return err
 	}
@@ -314,6 +322,9 @@ func (d *Dump) reportEnd(err error) {
 		)
 	default:
 		d.here().Error("a dump failed", "error", err)
+		if d.client.partial() { // the error may quote an event
+			err = fmt.Errorf("the dump failed%s; the node's log has the reason", d.where())
+		}
 		err = d.refuse(wire.Errorf(wire.ErServerShutdown, "kingbus: %v", err))
 	}
 	if err == nil {

@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
 
@@ -27,9 +28,13 @@ type Client struct {
 	// with this variable.
 	WithoutSkipped bool
 	// End is a boundary after which the client gets nothing. File is "" if there is none.
-	End    binlog.Position
-	Memory *budget.Client
-	Log    *slog.Logger
+	End binlog.Position
+	// Tables has the table grants of the account. Without any, the client gets the whole binlog.
+	Tables []scan.Name
+	// Regranted reports whether the account now has other table grants. It may be nil.
+	Regranted func() bool
+	Memory    *budget.Client
+	Log       *slog.Logger
 
 	// Finish is called when the dump has ended. It limits the time for telling the client why.
 	Finish func()

@@ -39,6 +39,7 @@ func (d *Dump) identify() hook.Dump {
 		ServerID: d.req.ServerID,
 		UUID:     d.req.uuid,
 		Address:  d.client.Address,
+		Partial:  d.client.partial(),
 		GTID:     !d.req.byPosition(),
 		Variable: func(name string) string { return d.client.Variable(name).Text() },
 	}

@@ -146,6 +146,9 @@ func (d *Dump) insideEvent(e *stream.PositionError) (found beginning, err error)
 		}
 		found.inside = &misread{textTruncated, files[i].Size}
 	}
+	if d.client.partial() { // the choice of the error would disclose the bytes at any position
+		return found, fatal("%s: no event begins at %s", textBogus, e.At)
+	}
 	r, err := d.binlog.SeekPosition(e.At.File, e.Start)
 	if err != nil {
 		return found, err

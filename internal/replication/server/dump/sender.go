@@ -65,6 +65,9 @@ func (d *Dump) run(ctx context.Context, r catalogue.Reader) error {
 		if refusal := d.readmit(); refusal != nil {
 			return refusal
 		}
+		if d.client.Regranted != nil && d.client.Regranted() { // after Next, so no later event has the old grants
+			return errRegranted
+		}
 		var pending *catalogue.Pending
 		switch {
 		case errors.As(err, &pending):
@@ -212,6 +215,9 @@ func (d *Dump) chunk(c stream.Chunk) error {
 	}
 	d.progress.Sent = binlog.Position{File: d.at.file, Pos: d.at.pos}
 	d.report(d.progress)
+	if c.More && d.partial != nil && !d.skip.transaction {
+		return d.partial.keepAlive()
+	}
 	if c.More && !d.skip.transaction { // while events are skipped, nothing else fills the buffer
 		return nil
 	}
@@ -227,6 +233,9 @@ func (d *Dump) event(data []byte) (int, error) {
 		d.at.pos += n
 		if d.skip.transaction {
 			return int(n), d.skipped()
+		}
+		if d.skip.event && d.partial != nil {
+			return int(n), d.partial.explain(d.partial.filter.More(data[:n]))
 		}
 		if d.skip.event {
 			return int(n), nil
@@ -266,6 +275,13 @@ func (d *Dump) event(data []byte) (int, error) {
 		return 0, err
 	}
 	d.skip.event, d.skip.replaced = h.Flags&d.req.withoutFlags != 0, false
+	if d.partial != nil && !d.skip.event {
+		pass, err := d.partial.event(h, ev)
+		if err != nil {
+			return 0, err
+		}
+		d.skip.event = !pass
+	}
 	if h.Type.IsMariaDB() && !d.skip.event {
 		if ev, err = d.maria(h, ev); err != nil {
 			return 0, err
@@ -415,6 +431,11 @@ func (d *Dump) heartbeat(pos uint64) error {
 	// is in that file already, and stops for good at a heartbeat with another name.
 	if next := d.at.next; next.Name != "" {
 		hb = binlog.Heartbeat{Name: next.Name, Position: next.Position}
+	} else if d.partial != nil {
+		var err error
+		if hb.Position, err = d.partial.heartbeatAt(pos); err != nil {
+			return err
+		}
 	}
 	switch {
 	case d.req.heartbeatV2 && d.at.types >= int(binlog.TypeHeartbeatV2):

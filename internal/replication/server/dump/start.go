@@ -111,9 +111,17 @@ func (d *Dump) enter(at binlog.Position) error {
 	if d.req.isServer {
 		d.at.mode = strings.ToUpper(d.binlog.Status().Source.Variables["gtid_mode"])
 	}
+	return d.rotate(at)
+}
+
+// rotate sends a fake ROTATE, which moves the client to a position.
+func (d *Dump) rotate(at binlog.Position) error {
+	if d.partial != nil {
+		d.partial.counted = 0
+	}
 	h := binlog.Header{ServerID: d.serverID, Flags: binlog.FlagArtificial}
 	d.scratch = binlog.AppendRotate(d.scratch[:0], h, binlog.Rotate{Position: at.Pos, Name: at.File}, d.at.checksum)
-	return d.write(uint64(len(d.scratch)), d.scratch, d.at.pos, notInFile)
+	return d.write(uint64(len(d.scratch)), d.scratch, at.Pos, notInFile)
 }
 
 // createdAt is the offset of the creation time in a format description.
@@ -130,6 +138,9 @@ func (d *Dump) format(ev []byte, partial bool) error {
 		return fatal("Replica can not handle replication events with the checksum that source is configured to log")
 	}
 	d.at.checksum, d.at.types = f.Checksum, f.Types()
+	if d.partial != nil {
+		d.partial.filter.Format(f)
+	}
 	d.scratch = append(d.scratch[:0], ev...)
 	ev = d.scratch
 	h, err := binlog.ParseHeader(ev)

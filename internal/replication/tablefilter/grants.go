@@ -1,0 +1,46 @@
+package tablefilter
+
+import (
+	"strings"
+
+	"kingbus/internal/storage/scan"
+)
+
+// Grants says which names the table grants of an account include.
+type Grants struct {
+	databases  map[string]map[string]bool // the table "" stands for all
+	ignoreCase bool
+}
+
+// NewGrants returns the grants on some tables. ignoreCase is true unless lower_case_table_names is 0.
+//
+// A grant on a table includes the copies that gh-ost and pt-online-schema-change fill, and then give its name.
+func NewGrants(tables []scan.Name, ignoreCase bool) Grants {
+	g := Grants{map[string]map[string]bool{}, ignoreCase}
+	for _, n := range tables {
+		database, table := g.fold(n.Schema), g.fold(n.Table)
+		if g.databases[database] == nil {
+			g.databases[database] = map[string]bool{}
+		}
+		for _, name := range []string{table, "_" + table + "_gho", "_" + table + "_new"} {
+			g.databases[database][name] = true
+		}
+	}
+	return g
+}
+
+func (g Grants) fold(name string) string {
+	if g.ignoreCase {
+		return strings.ToLower(name)
+	}
+	return name
+}
+
+// Definitions reports whether the account gets the DDL of a database and its tables.
+func (g Grants) Definitions(database string) bool { return g.databases[g.fold(database)] != nil }
+
+// Rows reports whether the account gets the rows of a table.
+func (g Grants) Rows(n scan.Name) bool {
+	tables := g.databases[g.fold(n.Schema)]
+	return tables[""] || tables[g.fold(n.Table)]
+}
