@@ -37,7 +37,7 @@ After an error or an interruption, run the command again.`,
 		"`FILE` with its password, generated if missing; default: "+defaultFile+" beside the admin token")
 	flags.StringSliceVar(&o.IgnoreClients, "ignore-client", nil, "`USER` of clients that need no more binlog")
 	flags.BoolVar(&o.Configured, "confirm-config", false, "the configuration files are changed as shown")
-	keep := flags.Bool("keep-accounts", false, "do not drop the accounts that prepare has created")
+	keep := flags.Bool("keep-accounts", false, "do not drop the accounts of prepare, and the logins for reads")
 	return planning(p, cmd, func(ctx context.Context, c *client, m prepare.Members) (*prepare.Plan, string, error) {
 		o.Members, o.PasswordFile = m, cmp.Or(o.PasswordFile, besideToken(c.local, defaultFile))
 		if o.PasswordFile == "" {
@@ -50,7 +50,10 @@ After an error or an interruption, run the command again.`,
 			return nil, "", err
 		}
 		if !*keep {
-			o.Drop = []string{managingUser, enroll.ReadsUser, backupUser}
+			var err error
+			if o.Drop, err = withReadsUsers(ctx, c, managingUser, enroll.ReadsUser, backupUser); err != nil {
+				return nil, "", err
+			}
 		}
 		plan, err := prepare.NewLeave(ctx, o)
 		if err != nil {

@@ -27,7 +27,7 @@ func harmless() map[string][]string {
 			"events", "finding list",
 			"health", "instances", "node list", "replica list", "server list", "server surplus", "server rewinds",
 			"slot list",
-			"source connections", "source show", "status", "user list", "verify",
+			"source connections", "source show", "status", "user list", "user reads-sql", "verify",
 		},
 		"needs no running node": {
 			"archive key", "completion", "config check", "config docs", "help", "inspect", "man", "node secret",

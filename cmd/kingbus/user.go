@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -20,7 +21,7 @@ func userCommand(p process) *cobra.Command {
 		Use:   "user",
 		Short: "List, add, change and drop the accounts of replicas and administrators",
 		Long: `List, add, change and drop the accounts with which replicas, CDC clients and
-administrators log in. All nodes have the same accounts, and store only hashes of the
+administrators log in. All nodes have the same accounts, and store only hashes of their
 passwords.
 
 The statements CREATE USER, ALTER USER, DROP USER, GRANT and REVOKE do the same. They
@@ -28,7 +29,7 @@ need the privilege SUPER.`,
 		Example: `  kingbus user add repl                                   # asks for its password
   kingbus user add dba --super --password-file /root/dba.pw
   kingbus user list`,
-	}, userListCommand(p), userAddCommand(p), userAlterCommand(p), userDropCommand(p))
+	}, userListCommand(p), userAddCommand(p), userAlterCommand(p), userDropCommand(p), userReadsSQLCommand(p))
 }
 
 func userListCommand(p process) *cobra.Command {
@@ -45,10 +46,16 @@ func userListCommand(p process) *cobra.Command {
 			for _, note := range []struct {
 				text string
 				is   bool
-			}{{"only with TLS", u.RequireTLS}, {"locked", u.Locked}, {"of this node (--replica-user)", u.OfNode}} {
+			}{
+				{"only with TLS", u.RequireTLS}, {"locked", u.Locked}, {"of this node (--replica-user)", u.OfNode},
+				{"two passwords", u.OldPassword}, {"reads as " + printable(u.ReadsUser), u.ReadsUser != ""},
+			} {
 				if note.is {
 					notes = append(notes, note.text)
 				}
+			}
+			if i := slices.Index(u.Privileges, "REPLICATION SLAVE"); i >= 0 && u.Tables != nil {
+				u.Privileges[i] += " (" + printable(strings.Join(u.Tables, ", ")) + ")"
 			}
 			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", printable(u.User), printable(u.Host),
 				orNone(strings.Join(u.Privileges, ", ")), orNone(u.Plugin), strings.Join(notes, ", "))
@@ -59,10 +66,12 @@ func userListCommand(p process) *cobra.Command {
 
 // accountFlags has the flags for the properties of an account.
 type accountFlags struct {
-	privileges         *[]string
-	super, native      *bool
-	tls, locked        *bool
-	password, hashFile *string
+	privileges               *[]string
+	super, native            *bool
+	tls, locked              *bool
+	password, hashFile       *string
+	tables                   *[]string
+	readsUser, readsPassword *string
 }
 
 func newAccountFlags(cmd *cobra.Command) accountFlags {
@@ -81,6 +90,11 @@ func newAccountFlags(cmd *cobra.Command) accountFlags {
 			"file with the password, \"-\" is the standard input; if not given, the command asks for it"),
 		hashFile: f.String("hash-file", "",
 			"file with the hash of the password, as in MySQL's mysql.user, instead of the password"),
+		tables: f.StringArray("tables", nil,
+			"limit the binlog to this `LIST`, such as 'shop.*,app.orders'; '*.*' is the whole binlog"),
+		readsUser: f.String("reads-user", "",
+			"`USER` of its own MySQL login for forwarded reads, which --tables needs for them; \"\" is none"),
+		readsPassword: f.String("reads-password-file", "", "`FILE` with the password of --reads-user; default: random"),
 	}
 }
 
@@ -98,6 +112,20 @@ func (f accountFlags) change(cmd *cobra.Command, p process, isNew bool) (c api.U
 	}
 	if given("locked") {
 		c.Locked = f.locked
+	}
+	if cmd.Flags().Changed("tables") {
+		c.Tables = f.tables
+	}
+	if cmd.Flags().Changed("reads-user") {
+		c.ReadsUser = f.readsUser
+	}
+	if *f.readsPassword == "-" && (*f.password == "-" || *f.hashFile == "-") {
+		return c, usageError("only one password can come from the standard input")
+	}
+	if *f.readsPassword != "" {
+		if c.ReadsPassword, err = readSecret(p, *f.readsPassword); err != nil {
+			return c, err
+		}
 	}
 	if *f.native {
 		c.Plugin = "mysql_native_password"
@@ -155,9 +183,9 @@ func readPassword(p process, file string) (password, warning string, err error) 
 	return password, warning, nil
 }
 
-// userSubcommand returns a command that changes one account.
+// userSubcommand returns a command that changes one account. change returns what it has requested.
 func userSubcommand(p process, cmd *cobra.Command, did string,
-	change func(ctx context.Context, c *client, user, host string) error) *cobra.Command {
+	change func(ctx context.Context, c *client, user, host string) (api.UserChange, error)) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
 	return changing(p, cmd, accountNames, func(ctx context.Context, c *client, args []string) (string, error) {
 		user, host, err := input.Account(args[0])
@@ -165,7 +193,11 @@ func userSubcommand(p process, cmd *cobra.Command, did string,
 			return "", withCode(exitUsage, err)
 		}
 		done := fmt.Sprintf("account %s@%s %s", printable(user), printable(host), did)
-		return done, change(ctx, c, user, host)
+		requested, err := change(ctx, c, user, host)
+		if err != nil {
+			return "", err
+		}
+		return strings.TrimSpace(done + "\n" + loginAdvice(ctx, c, requested, user, host)), nil
 	})
 }
 
@@ -174,17 +206,19 @@ func userAddCommand(p process) *cobra.Command {
 		Use: "add NAME[@HOST]", Short: "Add an account; HOST is a pattern like 10.0.% or 10.0.0.0/16, any if not given",
 		Example: `  kingbus user add repl
   kingbus user add repl@10.0.% --require-tls --password-file /root/repl.pw
+  kingbus user add cdc --tables 'shop.*,app.orders'
   kingbus user add old --native --password-file -   # for MariaDB, and MySQL before 5.7.23`,
 	}
 	f := newAccountFlags(cmd)
-	return userSubcommand(p, cmd, "added", func(ctx context.Context, c *client, user, host string) error {
+	add := func(ctx context.Context, c *client, user, host string) (api.UserChange, error) {
 		change, err := f.change(cmd, p, true)
 		if err != nil {
-			return err
+			return change, err
 		}
 		change.User, change.Host = user, host
-		return api.OpCreateUser.Call(ctx, c.Client, change)
-	})
+		return change, api.OpCreateUser.Call(ctx, c.Client, change)
+	}
+	return userSubcommand(p, cmd, "added", add)
 }
 
 func userAlterCommand(p process) *cobra.Command {
@@ -192,16 +226,22 @@ func userAlterCommand(p process) *cobra.Command {
 		Use:   "alter NAME[@HOST]",
 		Short: "Change the given properties of an account; --password-file \"\" asks for a new password",
 		Example: `  kingbus user alter repl --password-file ""
+  kingbus user alter repl --password-file new.pw --retain-current-password
+  kingbus user alter cdc --tables 'shop.*' --reads-user cdc_reads
   kingbus user alter repl --locked`,
 	}
 	f := newAccountFlags(cmd)
-	return userSubcommand(p, cmd, "changed", func(ctx context.Context, c *client, user, host string) error {
+	retain := cmd.Flags().Bool("retain-current-password", false, "keep the current password valid beside the new one")
+	discard := cmd.Flags().Bool("discard-old-password", false, "remove the retained password")
+	alter := func(ctx context.Context, c *client, user, host string) (api.UserChange, error) {
 		change, err := f.change(cmd, p, false)
 		if err != nil {
-			return err
+			return change, err
 		}
-		return api.OpChangeUser.Call(ctx, c.Client, change, user, host)
-	})
+		change.RetainCurrentPassword, change.DiscardOldPassword = *retain, *discard
+		return change, api.OpChangeUser.Call(ctx, c.Client, change, user, host)
+	}
+	return userSubcommand(p, cmd, "changed", alter)
 }
 
 func userDropCommand(p process) *cobra.Command {
@@ -210,7 +250,8 @@ func userDropCommand(p process) *cobra.Command {
 		Short:   "Drop an account; open connections stay",
 		Example: "  kingbus user drop repl@10.0.%",
 	}
-	return userSubcommand(p, cmd, "dropped", func(ctx context.Context, c *client, user, host string) error {
-		return api.OpDropUser.Call(ctx, c.Client, user, host)
-	})
+	drop := func(ctx context.Context, c *client, user, host string) (api.UserChange, error) {
+		return api.UserChange{}, api.OpDropUser.Call(ctx, c.Client, user, host)
+	}
+	return userSubcommand(p, cmd, "dropped", drop)
 }

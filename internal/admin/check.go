@@ -64,9 +64,13 @@ func (s *Server) clusterOf(st api.Status) check.Cluster {
 		c.Facts.Auto, c.Facts.Follow = is("failover", variable.FailoverAuto), is("failover", variable.FailoverFollow)
 	}
 	c.Acknowledges, c.Retains = is("semi-sync", "ON"), !is("retain-age", "0") || !is("retain-size", "0")
-	c.CDCAccount = slices.ContainsFunc(s.cfg.Users.Table().All(), func(a account.Account) bool {
+	tools := slices.DeleteFunc(s.cfg.Users.Table().All(), func(a account.Account) bool {
 		const needs = account.ReplicationSlave | account.ReplicationClient | account.Select
-		return !a.Locked && a.Privileges&needs == needs
+		return a.Locked || a.Listed()&needs != needs
+	})
+	c.CDCAccount = len(tools) > 0
+	c.OwnLogins = slices.ContainsFunc(tools, func(a account.Account) bool {
+		return a.Partial() || a.ReadsLogin.User != ""
 	})
 	return c
 }

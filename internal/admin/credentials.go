@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/password"
 )
@@ -20,6 +21,10 @@ type Credentials interface {
 	ChangeServer(ctx context.Context, name string, c api.ChangeServer) error
 	// Passwords catches up with the leader, and describes the accounts.
 	Passwords(ctx context.Context) (password.Passwords, error)
+	// Uses reports whether the nodes log in as a user for the link, a managed server or shared reads.
+	Uses(user string) bool
+	// ReadsSQL asks the source, and returns the statements that create the login of an account there.
+	ReadsSQL(ctx context.Context, a account.Account) ([]string, error)
 	// Rotating returns the users whose rotation has begun and not ended, as far as this node knows.
 	Rotating() []string
 	// AdvanceRotation stores a stage of a rotation, all or nothing.

@@ -74,6 +74,7 @@ func (s *Server) topology(servers []fleet.Listed) api.Topology {
 		Servers: servers, Slots: st.Slots, Archive: st.Archive, End: st.Stream.End, Executed: st.Stream.Executed,
 		Readers: []api.Reader{}, Stream: st.Stream, Flags: map[string][]string{}, Processes: map[string]api.Process{},
 	}
+	t.Partial = s.tableGrants()
 	reports := s.reports(st)
 	t.Source = summary(st.Source, reports[t.Leader])
 	t.Switch, _ = s.cfg.Servers.Switch() // an error is in the status of the source

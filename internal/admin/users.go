@@ -1,8 +1,8 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"strings"
 
@@ -25,28 +25,36 @@ func briefUser(c api.UserChange) string {
 	if c.Hash != "" {
 		c.Hash = hidden
 	}
+	if c.ReadsPassword != "" {
+		c.ReadsPassword = hidden
+	}
 	return brief(c)
 }
 
 func (s *Server) users(*http.Request) ([]api.User, error) {
 	out := []api.User{}
 	for _, a := range s.cfg.Users.Table().All() {
-		own := s.cfg.Users.Own(a.User, a.Host)
-		out = append(out, api.User{
-			User: a.User, Host: a.Host, Plugin: a.Plugin, Privileges: a.Privileges.Names(), RequireTLS: a.RequireTLS,
-			Locked: a.Locked, OfNode: own,
-		})
+		out = append(out, s.user(a))
 	}
 	return out, nil
 }
 
+func (s *Server) user(a account.Account) api.User {
+	return api.User{
+		User: a.User, Host: a.Host, Plugin: a.Plugin, Privileges: a.Listed().Names(), RequireTLS: a.RequireTLS,
+		Locked: a.Locked, OfNode: s.cfg.Users.Own(a.User, a.Host), Tables: a.Tables.Strings(),
+		ReadsUser: a.ReadsLogin.User, OldPassword: a.Retained != nil,
+	}
+}
+
 // changedAccount applies a change to an account.
-func changedAccount(a account.Account, c api.UserChange) (account.Account, error) {
-	if c.Privileges != nil {
-		var err error
-		if a.Privileges, err = account.ParsePrivileges(*c.Privileges...); err != nil {
-			return a, &failure{code: api.CodeBadRequest, err: err}
-		}
+func (s *Server) changedAccount(a account.Account, c api.UserChange) (account.Account, error) {
+	err := cmp.Or(s.changeLogin(&a, c, s.cfg.Users.Table()), changeGrants(&a, c))
+	if err = cmp.Or(err, a.Check()); err != nil {
+		return a, &failure{code: api.CodeBadRequest, err: err}
+	}
+	if c.DiscardOldPassword {
+		a.Retained = nil
 	}
 	if c.RequireTLS != nil {
 		a.RequireTLS = *c.RequireTLS
@@ -74,12 +82,15 @@ func (s *Server) addUser(ctx context.Context, _ *http.Request, c api.UserChange)
 	if err := account.CheckName(a.User, a.Host); err != nil {
 		return "", &failure{code: api.CodeBadRequest, err: err}
 	}
+	if c.RetainCurrentPassword {
+		return "", fail(api.CodeBadRequest, "a new account has no password to retain")
+	}
 	identity, err := identityOf(c)
 	if err != nil {
 		return "", err
 	}
 	identity.On(&a)
-	if a, err = changedAccount(a, c); err != nil {
+	if a, err = s.changedAccount(a, c); err != nil {
 		return "", err
 	}
 	return "account " + a.Name() + " created: " + briefUser(c), s.cfg.Users.Change(
@@ -98,6 +109,9 @@ func (s *Server) changeUser(ctx context.Context, r *http.Request, c api.UserChan
 		return "", fail(api.CodeBadRequest, "an account cannot be renamed: create a new one, and drop this one")
 	}
 	identified := c.Password != "" || c.Hash != "" || c.Plugin != ""
+	if c.RetainCurrentPassword && (!identified || c.DiscardOldPassword) {
+		return "", fail(api.CodeBadRequest, "to retain the current password, give a new one, and discard none")
+	}
 	var identity account.Identity
 	if identified {
 		var err error
@@ -106,10 +120,14 @@ func (s *Server) changeUser(ctx context.Context, r *http.Request, c api.UserChan
 		}
 	}
 	return s.onUser(ctx, r, "changed: "+briefUser(c), func(a account.Account) (account.Change, error) {
-		if identified {
+		if c.RetainCurrentPassword {
+			if err := identity.Beside(&a); err != nil {
+				return account.Change{}, &failure{code: api.CodeBadRequest, err: err}
+			}
+		} else if identified {
 			identity.On(&a)
 		}
-		a, err := changedAccount(a, c)
+		a, err := s.changedAccount(a, c)
 		return account.Change{Account: a}, err
 	})
 }
@@ -133,13 +151,14 @@ func (s *Server) onUser(
 	return "account " + name + " " + did, s.cfg.Users.Change(ctx, func(t *account.Table) ([]account.Change, error) {
 		a, there := t.Get(user, host)
 		if !there {
-			return nil, &failure{
-				api.CodeNotFound,
-				errors.New("no such account: " + name),
-				"`kingbus user list` shows the accounts",
-			}
+			return nil, noAccount(user, host)
 		}
 		c, err := do(a)
 		return []account.Change{c}, err
 	})
+}
+
+func noAccount(user, host string) error {
+	return NewError(api.CodeNotFound, "no such account: "+account.Name(user, host),
+		"`kingbus user list` shows the accounts")
 }

@@ -164,6 +164,7 @@ func (a *applications) inspect(ctx context.Context) *check.Applications {
 func (a *applications) withoutOwn(all []instance.Origin) []instance.Origin {
 	managed, _ := a.n.servers.Source()
 	own := []string{a.n.following.Load().source.User, managed.User, a.n.cfg.Reads.User}
+	own = append(own, a.n.users.Table().ReadsUsers()...)
 	return slices.DeleteFunc(all, func(s instance.Origin) bool { return s.User != "" && slices.Contains(own, s.User) })
 }
 

@@ -36,6 +36,7 @@ func (n *Node) inspect(ctx context.Context) (servers check.Servers, err error) {
 		if d := servers.Definitions; d == nil || !d.Visible {
 			servers.Definitions = n.inspectDefinitions(ctx)
 		}
+		servers.Grants = n.inspectGrants(ctx)
 		n.awaitPorts(ctx)
 		reads.Wait() // the account of the link may have few connections
 		servers.Source.Findings = append(servers.Source.Findings, n.inspectLink(ctx, f, servers.Source)...)

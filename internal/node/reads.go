@@ -16,7 +16,7 @@ func (n *Node) startReads() {
 	n.reads = readproxy.New(readproxy.Config{
 		Address: n.readsAddress, Login: n.readsLogin, Max: n.cfg.Reads.Connections, Log: n.log.With("part", "reads"),
 		Dialer: &n.dialer, Source: func() map[string]string { return n.stream.SourceVariables() },
-		Unreadable: fleet.NewGate(n.servers).Unreadable,
+		Unreadable: fleet.NewGate(n.servers).Unreadable, NoShared: n.cfg.Reads.User == "",
 	})
 	n.stops = append(n.stops, stage{"reads", func(context.Context) error {
 		n.reads.Close()
@@ -29,8 +29,6 @@ func (n *Node) startReads() {
 func (n *Node) readsAddress() (string, error) {
 	f := n.following.Load()
 	switch from := n.variables.Values().ReadsFrom; {
-	case n.cfg.Reads.User == "":
-		return "", readproxy.ErrOff
 	case from != "":
 		return from, nil
 	case f.source.Host == "":

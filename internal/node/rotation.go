@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/password"
 )
@@ -44,6 +45,12 @@ func (c credentials) Passwords(ctx context.Context) (all password.Passwords, err
 	stored := map[string][]string{}
 	for _, s := range servers {
 		stored[s.User] = append(stored[s.User], s.Password)
+	}
+	all.Logins = c.users.Table().ReadsUsers()
+	for _, a := range c.users.Table().All() {
+		if l := a.ReadsLogin; l.User != "" {
+			stored[l.User], all.ReadsFrom = append(stored[l.User], l.Password), c.variables.Values().ReadsFrom
+		}
 	}
 	if all.Reads = c.cfg.Reads.User; all.Reads != "" {
 		stored[all.Reads], all.ReadsFrom = nil, c.variables.Values().ReadsFrom
@@ -81,6 +88,7 @@ func (c credentials) AdvanceRotation(ctx context.Context, q password.RotationSta
 		}
 		logins, err := c.loginsWith(ctx, now, q)
 		maps.Copy(values, logins)
+		maps.Copy(values, c.users.WithReadsPassword(now, account.Login{User: q.User, Password: q.Password}))
 		return values, err
 	})
 }

@@ -24,6 +24,8 @@ var (
 		takes("an account"))
 	OpDropUser = action("DELETE /api/v1/users/{user}/{host}", "dropUser", MayChange,
 		"Drop an account (DROP USER)")
+	OpReadsSQL = exchange[None, ReadsSQL]("POST /api/v1/users/{user}/{host}/reads-sql", "readReadsSQL", MayChange,
+		"The statements that create the MySQL login of an account, with its password")
 )
 
 // VariablesChange changes several variables. Either all changes are applied, or none.
@@ -47,6 +49,20 @@ type User struct {
 	// OfNode is true for an account from the settings of this node, which the cluster does not
 	// have.
 	OfNode bool `json:"of_node"`
+	// Tables limits REPLICATION SLAVE. Each is DATABASE.* or DATABASE.TABLE.
+	Tables []string `json:"tables,omitempty"`
+	// ReadsUser is the account's own MySQL login for forwarded reads.
+	ReadsUser string `json:"reads_user,omitempty"`
+	// OldPassword is true while a retained password is valid, too.
+	OldPassword bool `json:"old_password,omitempty"`
+}
+
+// AllTables in UserChange.Tables gives an account the whole binlog.
+const AllTables = "*.*"
+
+// ReadsSQL has statements for the source.
+type ReadsSQL struct {
+	Statements []string `json:"statements"`
 }
 
 // UserChange is the body of a request that creates or changes an account. Omitted fields stay as
@@ -60,4 +76,14 @@ type UserChange struct {
 	Privileges *[]string `json:"privileges,omitempty"`
 	RequireTLS *bool     `json:"require_tls,omitempty"`
 	Locked     *bool     `json:"locked,omitempty"`
+	// Tables grants REPLICATION SLAVE on exactly these: DATABASE.* or DATABASE.TABLE, or only *.* for all.
+	Tables *[]string `json:"tables,omitempty"`
+	// ReadsUser is the account's own MySQL login for forwarded reads. "" removes it.
+	ReadsUser *string `json:"reads_user,omitempty"`
+	// ReadsPassword is the password of that login. By default, a new login gets a random one.
+	ReadsPassword string `json:"reads_password,omitempty"`
+	// RetainCurrentPassword keeps the current password valid beside the new one.
+	RetainCurrentPassword bool `json:"retain_current_password,omitempty"`
+	// DiscardOldPassword removes a retained password.
+	DiscardOldPassword bool `json:"discard_old_password,omitempty"`
 }

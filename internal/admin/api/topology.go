@@ -49,6 +49,8 @@ type Topology struct {
 	// Problems has what is wrong, with the next step.
 	Problems []Problem `json:"problems"`
 
+	// Partial are the accounts with table grants. Only the console shows them.
+	Partial []User `json:"-"`
 	// Applied is the newest entry that a node had applied a moment ago. Only the console shows it.
 	Applied uint64 `json:"-"`
 	// Stream is the binlog on the node that answers. Only the console shows it.

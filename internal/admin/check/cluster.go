@@ -47,6 +47,8 @@ type Cluster struct {
 	Retains bool
 	// CDCAccount means that an account may read the binlog and tables.
 	CDCAccount bool
+	// OwnLogins means that such an account does not use the shared login for reads.
+	OwnLogins bool
 	// Rotating has the accounts at the MySQL servers whose password rotation is unfinished.
 	Rotating []string
 	// Kept, Upstream, Archive and Reads may be nil.
@@ -72,6 +74,7 @@ func OfCluster(c Cluster) Report {
 		}
 		f.candidates(c)
 		f.donors(c)
+		f.grants(c.Servers)
 	})
 	f.mergeVoters()
 	f.agree(c.Summary)

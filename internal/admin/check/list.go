@@ -354,6 +354,7 @@ func (f *findings) access(a *upload.Status) {
 func (f *findings) cdc(c Cluster) {
 	cdc := goals(health.CDC)
 	switch {
+	case c.Reads == nil && c.OwnLogins:
 	case c.Reads == nil:
 		f.block(health.Finding{
 			ID: "no_reads", Goals: cdc, Text: "this node forwards no reads of tables, which most CDC tools need",

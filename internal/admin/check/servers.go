@@ -33,6 +33,7 @@ type Servers struct {
 	Applications *Applications
 	// Definitions is nil if it is unknown.
 	Definitions *Definitions
+	Grants      Grants
 }
 
 // Target is a server to inspect.

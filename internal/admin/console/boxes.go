@@ -232,6 +232,7 @@ func (t topology) slotBoxes() (out []box) {
 	for _, s := range t.Slots {
 		b := t.box("slot", s.Name, s.State())
 		b.Facts = []string{"Account " + s.User + ", keeps the binlog from " + s.File + " on"}
+		b.Facts = append(b.Facts, t.grantFacts(s.User)...)
 		b.Actions = []action{t.action("Drop it", "slot", "drop", s.Name)}
 		switch {
 		case s.Lost != "":

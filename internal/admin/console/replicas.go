@@ -53,7 +53,7 @@ func (t topology) serverBox(l fleet.Listed, session *api.Reader) box {
 	reads := t.withoutSession()
 	if r := session; r != nil {
 		reads, b.From, b.Edge = "reads from "+r.Node, "node-"+r.Node, config.FormatSize(r.Rate)+"/s"
-		b.Facts = append(b.Facts, sessionFacts(*r)...)
+		b.Facts = append(b.Facts, t.sessionFacts(*r)...)
 		b.Actions = append(b.Actions, t.kill(*r))
 		if r.Late() && len(b.Problems) == 0 {
 			b.State, b.Level, b.Problems = "lags or waits at "+r.Node, warn, []api.Problem{r.Problem()}
@@ -141,11 +141,21 @@ func (t topology) judgeServer(b *box, l fleet.Listed) {
 	}
 }
 
-func sessionFacts(r api.Reader) []string {
-	return []string{
+func (t topology) sessionFacts(r api.Reader) []string {
+	return append([]string{
 		fmt.Sprintf("Session from %s, account %s, server id %d", r.Address, r.User, r.ServerID),
 		fmt.Sprintf("State: %s, %s not sent yet", r.State, config.FormatSize(r.LagBytes)),
+	}, t.grantFacts(r.User)...)
+}
+
+// grantFacts returns the table grants of the accounts with one of some user names.
+func (t topology) grantFacts(users ...string) (facts []string) {
+	for _, a := range t.Partial {
+		if slices.Contains(users, a.User) {
+			facts = append(facts, "Account "+a.User+"@"+a.Host+" gets only "+strings.Join(a.Tables, ", "))
+		}
 	}
+	return facts
 }
 
 func (t topology) kill(r api.Reader) action {
@@ -166,7 +176,7 @@ func (t topology) readerBoxes(node string, all []api.Reader) (out []box) {
 	for _, r := range readers {
 		b := box{
 			ID: readerID(r), Name: r.Name, State: "reads from " + node, Level: good, From: "node-" + node,
-			Edge: flow(r.Rate, float64(r.LagSeconds)), Facts: sessionFacts(r), Actions: []action{t.kill(r)},
+			Edge: flow(r.Rate, float64(r.LagSeconds)), Facts: t.sessionFacts(r), Actions: []action{t.kill(r)},
 		}
 		if r.UUID != "" && r.Server == "" {
 			b.Detail = "apply lag not known: not a managed server"
@@ -186,7 +196,9 @@ func (t topology) groupBox(node string, readers []api.Reader) box {
 	var late, others []readerRow
 	var rate uint64
 	var lag uint32
+	var users []string
 	for _, r := range readers {
+		users = append(users, r.User)
 		rate, lag = rate+r.Rate, max(lag, r.LagSeconds)
 		row := readerRow{
 			ID: readerID(r), Name: r.Name + " (" + r.User + ")", State: r.State, Late: r.Late(),
@@ -205,7 +217,7 @@ func (t topology) groupBox(node string, readers []api.Reader) box {
 	b := box{
 		ID: "readers-" + node, Name: fmt.Sprintf("%d at %s", len(readers), node), State: "none lags", Level: good,
 		From: "node-" + node, Edge: flow(rate, float64(lag)), Rows: append(late, others...),
-		Facts: []string{"To end a session, run its command on " + node + "."},
+		Facts: append(t.grantFacts(users...), "To end a session, run its command on "+node+"."),
 	}
 	if len(late) > 0 {
 		b.State, b.Level = fmt.Sprintf("%d lag or wait", len(late)), warn

@@ -54,7 +54,10 @@ func Records() []Record { return append(append(settings(), reports()...), object
 
 func settings() []Record {
 	return []Record{
-		{Setting, "account/", 2, map[string]uint16{"replay": Replay}, "an account, by `USER@HOST`"},
+		{
+			Setting, "account/", 2, map[string]uint16{"replay": Replay, "tables": 8, "reads_login": 8, "retained": 8},
+			"an account, by `USER@HOST`",
+		},
 		{Setting, "source", 2, map[string]uint16{"compression": 3, "zstd_level": 3}, "the source to follow"},
 		{Setting, VariablesKey, 2, nil, "the values of the [variables](#variables), by name"},
 		{Setting, "reads/", 3, nil, "the privileges of an account for forwarded reads, by `USER@HOST`"},

@@ -168,8 +168,11 @@ func (r *rotation) check(ctx context.Context, all password.Passwords) error {
 	}
 	maps.DeleteFunc(r.found, func(_ *server, ids identities) bool { return ids == nil })
 	if r.found[r.source()] == nil && r.login.User == all.Link || len(r.found) == 0 {
-		return fmt.Errorf("%s has no account %s: create it with `kingbus server prepare`, or %s", r.Source,
-			r.login.User, others)
+		creates := "kingbus server prepare"
+		if slices.Contains(all.Logins, r.login.User) {
+			creates = "kingbus user reads-sql NAME"
+		}
+		return fmt.Errorf("%s has no account %s: create it with `%s`, or %s", r.Source, r.login.User, creates, others)
 	}
 	if r.unfinished == r.login.Password {
 		r.warn("this continues an unfinished rotation of %s, with the same new password", r.login.User)

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"slices"
 	"strconv"
 )
 
@@ -41,9 +42,8 @@ func (s *State) readSchema(ctx context.Context, c Conn) (err error) {
 		Memory: list("in_memory", "table_schema", "table_name", "tables WHERE engine = 'MEMORY'"),
 	}
 	if s.Variables["innodb_native_foreign_keys"] != "OFF" { // otherwise, MySQL logs the child rows
-		const passive = "('RESTRICT', 'NO ACTION')"
 		s.Schema.Cascading = list("cascading", "unique_constraint_schema", "referenced_table_name",
-			"referential_constraints WHERE (delete_rule NOT IN "+passive+" OR update_rule NOT IN "+passive+")")
+			"referential_constraints WHERE "+cascades)
 	}
 	if c.MariaDB() && s.On("event_scheduler") { // a definer counts unless the account sees that it is restricted
 		s.Schema.Events = list("privileged_event", "event_schema", "event_name",
@@ -70,4 +70,33 @@ func (s *State) readKeyless(ctx context.Context, c Conn) error {
 		s.Keyless = append(s.Keyless, TableSize{row["keyless"], bytes})
 	}
 	return err
+}
+
+// cascades is the condition for a row of referential_constraints whose key changes child rows.
+const cascades = "(delete_rule NOT IN ('RESTRICT', 'NO ACTION') OR update_rule NOT IN ('RESTRICT', 'NO ACTION'))"
+
+// ForeignKey leads from a table to its parent.
+type ForeignKey struct {
+	Schema, Table, ParentSchema, Parent string
+	// Unlogged means that it changes child rows without a trace in the binlog.
+	Unlogged bool
+}
+
+// ReadForeignKeys returns all foreign keys of a server.
+func ReadForeignKeys(ctx context.Context, c Conn) (keys []ForeignKey, err error) {
+	s, err := Need(ctx, c, Settings|Privileges)
+	if err != nil {
+		return nil, err
+	}
+	if !s.Grants.SeesForeignKeys(c.MariaDB()) {
+		return nil, deniedError(grantFor(Schema, c.MariaDB()))
+	}
+	rows, err := Rows(ctx, c, timedSelect(ctx, c)+"constraint_schema AS db, table_name AS name, "+
+		"unique_constraint_schema AS parent_db, referenced_table_name AS parent, "+cascades+" AS cascading "+
+		"FROM information_schema.referential_constraints ORDER BY 1, 2, 3, 4, 5")
+	for _, row := range rows {
+		unlogged := row["cascading"] == "1" && s.Variables["innodb_native_foreign_keys"] != "OFF"
+		keys = append(keys, ForeignKey{row["db"], row["name"], row["parent_db"], row["parent"], unlogged})
+	}
+	return slices.Compact(keys), err
 }

@@ -34,10 +34,12 @@ const (
 
 // Statement is a statement that may be forwarded.
 type Statement struct {
-	Text            string // the text to send: one statement, without comments and semicolon
-	Kind            Kind
-	Snapshot        bool     // START TRANSACTION WITH CONSISTENT SNAPSHOT
-	Tables          bool     // reads tables or definitions, and not only expressions
+	Text     string // the text to send: one statement, without comments and semicolon
+	Kind     Kind
+	Snapshot bool // START TRANSACTION WITH CONSISTENT SNAPSHOT
+	Tables   bool // reads tables or definitions, and not only expressions
+	// Histograms means that it reads information_schema.COLUMN_STATISTICS.
+	Histograms      bool
 	Schemas         []string // databases whose definitions or rows it reads, as written; without information_schema
 	Params          int      // number of placeholders (?)
 	UserVariables   []string // names of the @variables that it reads, in lower case

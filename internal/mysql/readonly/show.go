@@ -104,7 +104,7 @@ func (r *reader) reads(t table) {
 	schema, name := strings.ToLower(r.schema(t.schema)), strings.ToUpper(t.name)
 	switch {
 	case schema == "information_schema" && name == "COLUMN_STATISTICS":
-		r.read.Kind = Data
+		r.read.Kind, r.read.Histograms = Data, true
 	case schema == "information_schema":
 		if !definitionTables[name] {
 			r.refuse("information_schema.%s, which has more than definitions", short(t.name))

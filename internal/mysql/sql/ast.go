@@ -122,6 +122,7 @@ type (
 		Revoke     bool
 		Tolerant   bool // IF EXISTS was given
 		Privileges []string
+		On         Table // "" stands for *
 		Users      []UserName
 	}
 
@@ -221,6 +222,8 @@ type User struct {
 	HasPassword bool
 	Hash        string
 	HasHash     bool
+	Retain      bool // RETAIN CURRENT PASSWORD
+	Discard     bool // DISCARD OLD PASSWORD
 }
 
 // UserVerb is the action of a Users statement.

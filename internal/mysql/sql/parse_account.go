@@ -46,6 +46,7 @@ func (p *parser) setPassword() Statement {
 	} else {
 		u.Password = p.Take(lexer.String)
 	}
+	u.Retain = p.Accept("RETAIN CURRENT PASSWORD")
 	return &Users{Verb: AlterUser, Users: []User{u}}
 }
 
@@ -72,6 +73,10 @@ func (p *parser) userStatement(st *Users) Statement {
 		if p.Accept("IDENTIFIED") {
 			p.identified(&u)
 		}
+		if st.Verb == AlterUser {
+			u.Retain = (u.HasPassword || u.HasHash) && p.Accept("RETAIN CURRENT PASSWORD")
+			u.Discard = !u.Identified && p.Accept("DISCARD OLD PASSWORD")
+		}
 		st.Users = append(st.Users, u)
 	}
 	if p.Accept("REQUIRE") {
@@ -96,7 +101,7 @@ func (p *parser) userStatement(st *Users) Statement {
 		case p.Accept("PASSWORD EXPIRE DEFAULT", "PASSWORD EXPIRE NEVER", "PASSWORD HISTORY DEFAULT",
 			"PASSWORD REUSE INTERVAL DEFAULT", "PASSWORD REQUIRE CURRENT DEFAULT"):
 		case p.IsWord(0, "PASSWORD", "WITH", "DEFAULT", "COMMENT", "ATTRIBUTE", "FAILED_LOGIN_ATTEMPTS",
-			"PASSWORD_LOCK_TIME", "DISCARD", "ADD", "MODIFY"):
+			"PASSWORD_LOCK_TIME", "ADD", "MODIFY"):
 			p.Fail(lexer.NotSupported("users with " + strings.ToUpper(p.Tok().Text)))
 		default:
 			p.Syntax()
@@ -121,7 +126,7 @@ func (p *parser) identified(u *User) {
 	case u.Plugin == "":
 		p.Syntax()
 	}
-	if p.IsWord(0, "REPLACE", "RETAIN", "AND") {
+	if p.IsWord(0, "REPLACE", "AND") {
 		p.Fail(lexer.NotSupported("IDENTIFIED … " + strings.ToUpper(p.Tok().Text)))
 	}
 }
@@ -145,13 +150,7 @@ func (p *parser) grant(st *Grant, preposition string) Statement {
 		st.Privileges = st.Privileges[:1] // the form REVOKE ALL PRIVILEGES, GRANT OPTION FROM …
 	} else {
 		p.Expect("ON")
-		if !p.IsOp(0, "*") || !p.IsOp(1, ".") { // * alone is the default database
-			p.Fail(lexer.NotSupported("privileges for single databases or tables: use ON *.*. " +
-				"The account of --reads-user limits which tables clients can read"))
-		}
-		for _, op := range []string{"*", ".", "*"} {
-			p.ExpectOp(op)
-		}
+		st.On = p.grantObject()
 	}
 	p.Expect(preposition)
 	for more := true; more; more = p.AcceptOp(",") {
@@ -161,4 +160,30 @@ func (p *parser) grant(st *Grant, preposition string) Statement {
 		p.Fail(lexer.NotSupported("GRANT … " + strings.ToUpper(p.Tok().Text)))
 	}
 	return st
+}
+
+// grantObject parses *.*, db.* or db.table.
+func (p *parser) grantObject() (on Table) {
+	p.Accept("TABLE")
+	if !p.IsOp(1, ".") {
+		p.Fail(lexer.NotSupported("privileges without the name of a database: use *.*, db.* or db.table"))
+	}
+	part := func() string {
+		if p.AcceptOp("*") {
+			return ""
+		}
+		name := p.AnyName()
+		if name == "" { // it would stand for *
+			p.Syntax()
+		}
+		return name
+	}
+	on.Schema = part()
+	p.ExpectOp(".")
+	if on.Schema == "" {
+		p.ExpectOp("*")
+	} else {
+		on.Name = part()
+	}
+	return on
 }

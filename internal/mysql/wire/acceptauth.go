@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"runtime"
-	"slices"
 )
 
 // authenticate checks the login against the account. All refusals are the same error, and an
@@ -80,7 +79,7 @@ func (a *Acceptor) checkAgain(ctx context.Context, s *Session, p *proof, old che
 	doubt := a.cfg.Refresh(ctx, s.raw)
 	now.Account, now.known = a.cfg.Accounts.Account(p.user, s.Host)
 	now.good = old.good
-	if now.known && (!old.known || !slices.Equal(now.Verifier.Strings(), old.Verifier.Strings())) {
+	if now.known && (!old.known || !now.Verifier.equal(&old.Verifier)) {
 		if now.good, err = a.compare(ctx, s, p, &now.Verifier); err != nil {
 			return now, err
 		}
@@ -147,9 +146,11 @@ type proof struct {
 func (a *Acceptor) check(ctx context.Context, s *Session, p *proof, acc *Account) (_ bool, err error) {
 	v := &acc.Verifier
 	if s.Plugin == PluginCachingSHA2 {
-		digest, cached := a.cache.get(p.user, v)
-		if checkSHA2(p.answer, p.nonce, &digest) && cached && acc.allows(s) {
-			return true, s.WritePacket([]byte{headerMoreData, 3}) // fast_auth_success, then OK
+		for one := v; one != nil; one = one.second {
+			digest, cached := a.cache.get(p.user, one)
+			if checkSHA2(p.answer, p.nonce, &digest) && cached && acc.allows(s) {
+				return true, s.WritePacket([]byte{headerMoreData, 3}) // fast_auth_success, then OK
+			}
 		}
 		if len(p.answer) != 32 {
 			return false, nil // the answer is not of this plugin
@@ -166,7 +167,17 @@ func (a *Acceptor) check(ctx context.Context, s *Session, p *proof, acc *Account
 }
 
 // compare checks a proof against a verifier. It does not talk to the client, so it may be repeated.
+// It checks both passwords of an account, so that the time does not show whether one fits.
 func (a *Acceptor) compare(ctx context.Context, s *Session, p *proof, v *Verifier) (bool, error) {
+	good, err := a.compareOne(ctx, s, p, v)
+	if err != nil || v.second == nil {
+		return good, err
+	}
+	second, err := a.compareOne(ctx, s, p, v.second)
+	return good || second, err
+}
+
+func (a *Acceptor) compareOne(ctx context.Context, s *Session, p *proof, v *Verifier) (bool, error) {
 	if s.Plugin == PluginNative {
 		return v.hasNative() && checkNative(p.answer, p.nonce, v.native), nil
 	}

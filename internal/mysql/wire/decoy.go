@@ -23,6 +23,7 @@ type Decoys struct{ kinds map[decoyKind][]byte } // a secret for each kind of ve
 type decoyKind struct {
 	sha2, native bool
 	rounds       int
+	dual         bool // it has two passwords
 }
 
 // NewDecoys returns decoys that look like these verifiers.
@@ -34,7 +35,7 @@ func NewDecoys(verifiers []Verifier) Decoys {
 		if !ok {
 			rounds = cryptRounds
 		}
-		kind := decoyKind{v.hasSHA2(), v.hasNative(), rounds}
+		kind := decoyKind{v.hasSHA2(), v.hasNative(), rounds, v.second != nil}
 		// Keep the smallest secret. It usually stays the same when accounts are created or dropped.
 		if secret := v.secret(); kinds[kind] == nil || bytes.Compare(secret, kinds[kind]) < 0 {
 			kinds[kind] = secret
@@ -73,6 +74,9 @@ func (d Decoys) Verifier(user string) Verifier {
 	}
 	if kind.sha2 {
 		v.salted = saltedText([]byte(strings.Repeat(".", nonceSize)), kind.rounds, strings.Repeat(".", shaCryptLen))
+	}
+	if kind.dual {
+		return v.Or(new(v))
 	}
 	return v
 }

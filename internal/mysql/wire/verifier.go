@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -36,6 +37,22 @@ type Verifier struct {
 	salted string // the $A$ form
 	digest *[sha256.Size]byte
 	native *[sha1.Size]byte
+	second *Verifier // see Or
+}
+
+// Or returns a verifier that also accepts the password of another one, which may be nil. Both must be for the
+// same plugins. Strings omits the second password.
+func (v Verifier) Or(second *Verifier) Verifier {
+	v.second = second
+	return v
+}
+
+// equal reports whether two verifiers have the same forms of the same passwords.
+func (v *Verifier) equal(other *Verifier) bool {
+	if v == nil || other == nil {
+		return v == other
+	}
+	return slices.Equal(v.Strings(), other.Strings()) && v.second.equal(other.second)
 }
 
 // VerifierForms selects what NewVerifier stores in addition to the salted form.

@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/settings/account"
 )
 
 var (
@@ -41,8 +42,10 @@ type Config struct {
 	Address func() (string, error)
 	// Unreadable returns why a server must get no reads now. It is called for each statement, and may be nil.
 	Unreadable func(ctx context.Context, address string, uuid func() (string, error)) error
-	// Login returns the account for that server.
+	// Login returns the shared account for that server.
 	Login func(address string) (wire.ClientConfig, error)
+	// NoShared means that only accounts with a login of their own can read.
+	NoShared bool
 	// Dialer is that of the node. It may be nil.
 	Dialer *dialer.Dialer
 	// Source returns the variables of the source, by lower-case name. It may be nil.
@@ -94,9 +97,9 @@ func New(cfg Config) *Backend {
 	return b
 }
 
-// Enabled reports whether reads are forwarded at all.
+// Enabled reports whether reads are forwarded with the shared login.
 func (b *Backend) Enabled() bool {
-	if b == nil {
+	if b == nil || b.cfg.NoShared {
 		return false
 	}
 	_, err := b.cfg.Address()
@@ -105,37 +108,37 @@ func (b *Backend) Enabled() bool {
 
 // open connects to the server for a session of a client's account, with the collation of the
 // client's own login.
-func (b *Backend) open(ctx context.Context, account string, collation uint16) (*conn, error) {
+func (b *Backend) open(ctx context.Context, name string, a account.Account, collation uint16) (*conn, error) {
 	if b == nil {
 		return nil, ErrOff
 	}
-	if err := b.enter(account); err != nil {
+	if err := b.enter(name); err != nil {
 		return nil, err
 	}
-	c, err := b.connect(ctx, account, collation)
-	if err != nil && b.release(account) { // the server of the other sessions is away
-		c, err = b.connect(ctx, account, collation)
+	c, err := b.connect(ctx, name, a, collation)
+	if err != nil && b.release(name) { // the server of the other sessions is away
+		c, err = b.connect(ctx, name, a, collation)
 	}
 	if err != nil {
-		b.leave(account)
+		b.leave(name)
 		return nil, err
 	}
 	return c, nil
 }
 
-func (b *Backend) connect(ctx context.Context, account string, collation uint16) (*conn, error) {
-	address, err := b.address(account)
+func (b *Backend) connect(ctx context.Context, name string, a account.Account, collation uint16) (*conn, error) {
+	address, err := b.address(name)
 	if err != nil {
 		return nil, err
 	}
-	login, err := b.login(address)
+	login, err := b.loginOf(a, address)
 	if err != nil {
 		return nil, err
 	}
 	login.Collation = collation
 	c, err := b.dial(ctx, login)
 	if err == nil {
-		c.account = account
+		c.account, c.own = name, a.ReadsLogin.User
 	}
 	return c, err
 }

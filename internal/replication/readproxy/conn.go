@@ -19,6 +19,7 @@ import (
 type conn struct {
 	backend *Backend
 	account string // of the client
+	own     string // the user of its own login, or "" for the shared one
 	client  *wire.Client
 	login   wire.ClientConfig
 	uuid    string // see readable

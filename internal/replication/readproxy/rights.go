@@ -14,9 +14,11 @@ const anyRead = account.References | account.Select | account.Reload | account.L
 
 // may returns an error unless the account has one of the privileges for forwarded reads. SUPER does
 // not include them.
-func (r *Session) may(p account.Privileges) error {
-	if r.cfg.Client.Privileges()&p != 0 {
-		return nil
+func (r *Session) may(p account.Privileges) error { return allows(r.cfg.Client.Account(), p) }
+
+func allows(a account.Account, p account.Privileges) error {
+	if a.Privileges&p != 0 {
+		return lacksLogin(a)
 	}
 	return wire.Errorf(
 		wire.ErSpecificAccessDenied,
@@ -26,13 +28,20 @@ func (r *Session) may(p account.Privileges) error {
 	)
 }
 
+// Enabled reports whether this node forwards reads for the account. Without a shared login, that holds only for an
+// account that has its own, or needs one.
+func (r *Session) Enabled() bool {
+	a := r.cfg.Client.Account()
+	return r.backend.Enabled() || r.backend != nil && (a.ReadsLogin.User != "" || a.Partial())
+}
+
 // Available reports whether the session has a connection to the read server, or may open one to
 // read tables or their definitions.
 func (r *Session) Available() bool { return r.conn != nil || r.MayRead() }
 
 // MayRead reports whether the account may read tables or their definitions.
 func (r *Session) MayRead() bool {
-	return r.backend.Enabled() && r.may(account.References|account.Select) == nil
+	return r.Enabled() && r.may(account.References|account.Select) == nil
 }
 
 // neededFor returns privileges. The account needs one of them for the statement. A statement that
@@ -62,13 +71,19 @@ func releases(read readonly.Statement) bool {
 // server.
 func (r *Session) Allow(read readonly.Statement) error {
 	switch {
-	case !r.backend.Enabled():
+	case !r.Enabled():
 		return away(ErrOff)
 	case r.conn != nil && releases(read):
 		return nil
 	}
 	if err := r.may(neededFor(read)); err != nil {
 		return err
+	}
+	// MySQL shows the values in histograms to a login with any privilege on the table, such as REFERENCES.
+	single := func(g account.TableGrant) bool { return g.Table != "" }
+	if read.Histograms && slices.ContainsFunc(r.cfg.Client.Account().Tables, single) {
+		return wire.Errorf(wire.ErSpecificAccessDenied, "Access denied; information_schema.COLUMN_STATISTICS has "+
+			"values of tables that this account may not read. Give mysqldump --column-statistics=0")
 	}
 	if level, _ := r.cfg.SQL.Own("transaction_isolation"); isSerializable(level) {
 		return wire.Errorf(

@@ -22,8 +22,8 @@ import (
 
 // Client is the client session whose reads are forwarded.
 type Client interface {
-	// Privileges returns the present privileges of the account.
-	Privileges() account.Privileges
+	// Account returns the account as it is now. It is zero if it was dropped.
+	Account() account.Account
 	// NoDatabase returns the error for a database that the account may not use.
 	NoDatabase(name string) error
 	// Interruptible returns a context that KILL cancels. Call done after the statement.
@@ -111,7 +111,8 @@ func (r *Session) KeepOpen(ctx context.Context) (stop func()) {
 	if r.conn == nil {
 		return func() {}
 	}
-	return r.conn.KeepOpen(ctx, func() bool { return r.may(anyRead) == nil })
+	conn := r.conn
+	return conn.KeepOpen(ctx, func() bool { return r.may(anyRead) == nil && conn.suits(r.cfg.Client.Account()) })
 }
 
 // holds reports whether the session would lose any state with its connection.
@@ -137,6 +138,10 @@ func (r *Session) connect(ctx context.Context) error {
 func (r *Session) open(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil { // the statement was killed before; the connection is sound
 		return away(err)
+	}
+	a := r.cfg.Client.Account()
+	if err := r.dropUnsuited(a); err != nil {
+		return err
 	}
 	if r.conn != nil && !r.conn.Current() {
 		if r.prepared > 0 && !r.InTransaction() && !r.locked {
@@ -166,10 +171,13 @@ func (r *Session) open(ctx context.Context) error {
 			return away(err)
 		}
 	}
+	if err := allows(a, anyRead); err != nil { // a dropped account must not get the shared login
+		return err
+	}
 	if err := r.cfg.Memory.Take(budget.Reads, Memory); err != nil {
 		return err
 	}
-	conn, err := r.backend.open(ctx, r.cfg.Wire.User+"@"+r.cfg.Wire.AccountHost, r.cfg.Wire.Collation)
+	conn, err := r.backend.open(ctx, r.cfg.Wire.User+"@"+r.cfg.Wire.AccountHost, a, r.cfg.Wire.Collation)
 	if err != nil {
 		_ = r.cfg.Memory.Take(budget.Reads, -Memory) // never refused
 		return away(err)

@@ -59,7 +59,7 @@ func (c *session) decideThere(text string, st sql.Statement, own error) decision
 		err = c.reads.Allow(read)
 	}
 	_, flush := st.(*sql.Flush)
-	off := !c.server.cfg.Reads.Enabled()
+	off := !c.reads.Enabled()
 	switch {
 	case err == nil:
 		return decision{forward: true, read: read}
@@ -95,7 +95,7 @@ func (c *session) lacks(st sql.Statement, err error) (own error, lacking bool) {
 	case *sql.Show:
 		switch st.What {
 		case sql.ShowDatabases, sql.ShowTables:
-			return err, c.server.cfg.Reads.Enabled()
+			return err, c.reads.Enabled()
 		case sql.ShowEngines: // all accounts may use it
 			return err, c.reads.Available()
 		}

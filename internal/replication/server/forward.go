@@ -11,12 +11,12 @@ import (
 	"kingbus/internal/settings/account"
 )
 
-// Privileges implements readproxy.Client. Without Config.Users, every account may read everything.
-func (c *session) Privileges() account.Privileges {
+// Account implements readproxy.Client. Without Config.Users, every account may read everything.
+func (c *session) Account() account.Account {
 	if c.server.cfg.Users == nil {
-		return ^account.Privileges(0)
+		return account.Account{Privileges: account.All}
 	}
-	return c.server.cfg.Users.Privileges(c.ws.User, c.ws.AccountHost, c.ws.AccountID)
+	return c.server.cfg.Users.Current(c.ws.User, c.ws.AccountHost, c.ws.AccountID)
 }
 
 // forward sends a statement to the read server, and its answer to the client.

@@ -27,7 +27,7 @@ func (c *session) prepareText(st *sql.PrepareText) error {
 	if un, ok := parsed.(*sql.Unsupported); ok && err == nil {
 		err = notSupported(un.Verb)
 	}
-	if c.server.cfg.Reads.Enabled() && isCode(err, wire.ErParse, wire.ErNotSupportedYet) {
+	if c.reads.Enabled() && isCode(err, wire.ErParse, wire.ErNotSupportedYet) {
 		var read readonly.Statement
 		read, err = readonly.Parse(text, c.reads.Dialect())
 		params = read.Params

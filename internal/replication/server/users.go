@@ -202,8 +202,8 @@ func (c *session) users(ctx context.Context, st *sql.Users) error {
 			if own && old.ID != c.ws.AccountID { // created again, but not yet applied on this node
 				return nil, c.may(account.Super)
 			}
-			if st.Users[i].Identified {
-				identities[i].On(&ch.Account)
+			if err := identify(&ch.Account, st.Users[i], identities[i]); err != nil {
+				return nil, err
 			}
 			if st.Require != 0 {
 				ch.RequireTLS = st.Require == sql.RequireSSL
@@ -222,7 +222,7 @@ func (c *session) users(ctx context.Context, st *sql.Users) error {
 
 // ownPassword reports whether a statement changes only the session's own password.
 func (c *session) ownPassword(st *sql.Users) bool {
-	if st.Verb != sql.AlterUser || st.Require != 0 || st.Lock != 0 || len(st.Users) != 1 {
+	if st.Verb != sql.AlterUser || st.Require != 0 || st.Lock != 0 || len(st.Users) != 1 || st.Users[0].Retain {
 		return false
 	}
 	user, host := c.named(st.Users[0].UserName)
@@ -294,10 +294,10 @@ func (c *session) grant(ctx context.Context, st *sql.Grant) error {
 					wire.ErCantCreateUserWithGrant,
 					"You are not allowed to create a user with GRANT",
 				)
-			case st.Revoke:
-				a.Privileges &^= p
-			default:
-				a.Privileges |= p
+			}
+			a, err := granted(a, st, p)
+			if err != nil {
+				return nil, err
 			}
 			out = append(out, account.Change{Account: a})
 		}
@@ -319,6 +319,7 @@ func (c *session) showGrants(st *sql.Show) (*sql.ResultSet, error) {
 		user, host = st.User, strings.ToLower(st.Host)
 	}
 	p := account.ReplicationSlave | account.ReplicationClient
+	var tables account.TableGrants
 	if users := c.server.cfg.Users; users != nil {
 		own := user == c.ws.User && host == c.ws.AccountHost
 		if !own && c.may(account.Super) != nil {
@@ -328,13 +329,16 @@ func (c *session) showGrants(st *sql.Show) (*sql.ResultSet, error) {
 		if !there || own && a.ID != c.ws.AccountID && c.may(account.Super) != nil {
 			return nil, noGrant(user, host)
 		}
-		p = a.Privileges
+		p, tables = a.Privileges, a.Tables
 	} else if user != c.ws.User {
 		return nil, c.NoDatabase("mysql")
 	}
-	quote := lexer.QuoteName
+	to := " TO " + lexer.QuoteName(user) + "@" + lexer.QuoteName(host)
 	rs := result(text(fmt.Sprintf("Grants for %s@%s", user, host), 1024))
-	rs.Rows = [][]sql.Value{{sql.String("GRANT " + p.String() + " ON *.* TO " + quote(user) + "@" + quote(host))}}
+	rs.Rows = [][]sql.Value{{sql.String("GRANT " + p.String() + " ON *.*" + to)}}
+	for _, g := range tables {
+		rs.Rows = append(rs.Rows, []sql.Value{sql.String("GRANT REPLICATION SLAVE ON " + g.SQL() + to)})
+	}
 	return rs, nil
 }
 

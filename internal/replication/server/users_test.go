@@ -181,8 +181,8 @@ func testUsers(t *testing.T) {
 		"CREATE USER x IDENTIFIED BY ''":                                 "no accounts without password",
 		"CREATE USER x@'10.0.0.1/8' IDENTIFIED BY 'x'":                   "is not a network",
 		"GRANT INSERT ON *.* TO root":                                    "kingbus has no privilege INSERT",
-		"GRANT REPLICATION SLAVE ON d.* TO root":                         "single databases",
-		"GRANT SELECT ON * TO root":                                      "single databases", // the default database
+		"GRANT SELECT ON d.* TO root":                                    "single databases",
+		"GRANT SELECT ON * TO root":                                      "name of a database", // the default database
 		"CREATE USER x IDENTIFIED BY 'x' PASSWORD EXPIRE INTERVAL 9 DAY": "users with PASSWORD",
 		"ALTER USER root IDENTIFIED BY RANDOM PASSWORD":                  "RANDOM PASSWORD",
 	} {

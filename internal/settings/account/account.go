@@ -1,6 +1,6 @@
 // Package account manages the accounts of the cluster. An account defines who may log in, from
 // where, and with which privileges. As in MySQL, an account has a user name and a pattern of hosts.
-// Accounts are settings of the cluster, and have only hashes of passwords.
+// Accounts are settings of the cluster, and have only hashes of their own passwords.
 package account
 
 import (
@@ -119,6 +119,12 @@ type Account struct {
 	ID uint64
 	// Replay is set if a server that is restored to a moment in the past logs in with the account.
 	Replay *Replay
+	// Tables are the tables whose binlog the account gets, in place of ReplicationSlave: see Partial.
+	Tables TableGrants
+	// ReadsLogin is its own login for forwarded reads, or zero.
+	ReadsLogin Login
+	// Retained is an earlier password that is still valid, or nil. It has the same plugin.
+	Retained *wire.Verifier
 }
 
 // Replay describes how far a server is restored, and how it was before.
@@ -161,7 +167,7 @@ func CheckName(user, host string) error {
 		return errors.New("the name of an account is not UTF-8: SET NAMES utf8mb4")
 	case strings.ContainsRune(host, '@'):
 		return errors.New("the host of an account must not contain @")
-	case strings.ContainsFunc(user+host, func(r rune) bool { return r < ' ' || r == 0x7f }):
+	case !isText(user + host):
 		return errors.New("the name of an account must not contain control characters")
 	case host == "":
 		return errors.New("an account needs a host; '%' is any")
@@ -201,14 +207,23 @@ type stored struct {
 	// Replay is not known to nodes of an older version. They refuse the whole account, because they
 	// would send more than the server may get.
 	Replay *Replay `json:"replay,omitempty"`
+	// The same holds for these fields.
+	Tables     TableGrants `json:"tables,omitempty"`
+	ReadsLogin Login       `json:"reads_login,omitzero"`
+	Retained   []string    `json:"retained,omitempty"`
 }
 
 // Encode returns the account in the form in which the settings store it, without the
 // privileges in Reads.
 func (a Account) Encode() json.RawMessage {
 	names := (a.Privileges &^ Reads).Names()
+	var retained []string
+	if a.Retained != nil {
+		retained = a.Retained.Strings()
+	}
 	return meta.Encode(stored{
 		a.User, a.Host, a.Plugin, a.Verifier.Strings(), names, a.RequireTLS, a.Locked, a.ID, a.Replay,
+		a.Tables, a.ReadsLogin, retained,
 	})
 }
 
@@ -265,7 +280,7 @@ func Decode(b json.RawMessage) (Account, error) {
 	}
 	a := Account{
 		User: s.User, Host: s.Host, Plugin: s.Plugin, RequireTLS: s.RequireTLS, Locked: s.Locked, ID: s.ID,
-		Replay: s.Replay,
+		Replay: s.Replay, Tables: s.Tables, ReadsLogin: s.ReadsLogin,
 	}
 	var err error
 	if a.Verifier, err = wire.ParseVerifier(s.Verifier...); err != nil {
@@ -274,7 +289,11 @@ func Decode(b json.RawMessage) (Account, error) {
 	if a.Privileges, err = ParsePrivileges(s.Privileges...); err != nil {
 		return Account{}, fmt.Errorf("account %s: %w", a.Name(), err)
 	}
-	if err := CheckName(a.User, a.Host); err != nil {
+	if s.Retained != nil {
+		a.Retained = new(wire.Verifier)
+		*a.Retained, err = wire.ParseVerifier(s.Retained...)
+	}
+	if err := cmp.Or(err, CheckName(a.User, a.Host), a.Check()); err != nil {
 		return Account{}, fmt.Errorf("account %s: %w", a.Name(), err)
 	}
 	return a, nil
@@ -306,7 +325,7 @@ func NewTable(accounts ...Account) *Table {
 	for _, of := range t.byUser {
 		slices.SortStableFunc(of, func(a, b entry) int { return a.host.Compare(b.host) })
 		for _, e := range of {
-			verifiers = append(verifiers, e.Verifier)
+			verifiers = append(verifiers, e.Verifier.Or(e.Retained))
 		}
 	}
 	t.decoys = wire.NewDecoys(verifiers)
@@ -397,14 +416,27 @@ func NewIdentity(plugin, password, hash string) (Identity, error) {
 }
 
 // On sets the identity of an account. If no plugin was named, the account keeps its plugin, as in
-// MySQL.
+// MySQL. A retained password ends only with a change of the plugin.
 func (i Identity) On(a *Account) {
 	if i.Plugin != "" {
+		if i.Plugin != a.Plugin {
+			a.Retained = nil
+		}
 		a.Plugin, a.Verifier = i.Plugin, i.Verifier
 		return
 	}
 	a.Plugin = cmp.Or(a.Plugin, wire.PluginCachingSHA2)
 	a.Verifier, _ = verifierFor(a.Plugin, i.Verifier.Strings()) // it has the forms for both plugins
+}
+
+// Beside is On, but the current password stays valid. It replaces a retained one.
+func (i Identity) Beside(a *Account) error {
+	if i.Plugin != "" && i.Plugin != a.Plugin {
+		return errors.New("the current password cannot be retained, because the authentication plugin changes")
+	}
+	a.Retained = new(a.Verifier)
+	i.On(a)
+	return nil
 }
 
 // verifierFor returns a verifier with only those text forms that belong to the plugin.

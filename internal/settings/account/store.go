@@ -64,15 +64,32 @@ func (s *Store) Account(user, address string) (wire.Account, bool) {
 	if !ok || a.Locked {
 		return wire.Account{Verifier: decoy}, false
 	}
-	return wire.Account{Verifier: a.Verifier, RequireTLS: a.RequireTLS, Host: a.Host, ID: a.ID}, true
+	return wire.Account{Verifier: a.Verifier.Or(a.Retained), RequireTLS: a.RequireTLS, Host: a.Host, ID: a.ID}, true
 }
 
 // Privileges returns the current privileges of an account, or none if it was dropped.
 func (s *Store) Privileges(user, host string, id uint64) Privileges {
+	return s.Current(user, host, id).Privileges
+}
+
+// Current returns the account of a session as it is now. It is zero if the account was dropped.
+func (s *Store) Current(user, host string, id uint64) Account {
 	if a, there := s.Table().Get(user, host); there && a.ID == id {
-		return a.Privileges
+		return a
 	}
-	return 0
+	return Account{}
+}
+
+// WithReadsPassword returns the change of the settings that gives a login for reads a new password.
+func (s *Store) WithReadsPassword(now meta.Settings, l Login) map[string]json.RawMessage {
+	values := map[string]json.RawMessage{}
+	for _, a := range s.read(now).All() {
+		if a.ReadsLogin.User == l.User {
+			a.ReadsLogin = l
+			values[Key(a.User, a.Host)] = a.Encode()
+		}
+	}
+	return values
 }
 
 // ErrOwn is returned for a change of an account that is in the node's own settings.

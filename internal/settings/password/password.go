@@ -56,6 +56,8 @@ type Passwords struct {
 	// Link is the account that follows the source, and Reads that for forwarded reads.
 	Link  string `json:"link,omitempty"`
 	Reads string `json:"reads,omitempty"`
+	// Logins are those with which single accounts of kingbus read tables.
+	Logins []string `json:"logins,omitempty"`
 	// OwnLink means that the password of Link is from the settings of each node. ByCommand means that
 	// source-password-command prints it.
 	OwnLink   bool `json:"own_link,omitempty"`

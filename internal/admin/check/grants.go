@@ -1,0 +1,132 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/base/input"
+	"kingbus/internal/health"
+	"kingbus/internal/health/verdict"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/replication/readproxy"
+	"kingbus/internal/settings/account"
+)
+
+// Grants is what the MySQL servers show about the accounts with table grants, or with a login for reads.
+type Grants struct {
+	Accounts []Grantee
+	// Source and its foreign keys are read only if an account has table grants.
+	Source  readproxy.Traits
+	Keys    []instance.ForeignKey
+	KeysErr error
+}
+
+// Grantee is an account with the check of its login for reads.
+type Grantee struct {
+	account.Account
+	Login    readproxy.LoginCheck
+	LoginErr error
+}
+
+// grants adds the findings about table grants and logins for reads.
+func (f *findings) grants(s Servers) {
+	var partial []string
+	for _, a := range s.Grants.Accounts {
+		f.readsLogin(a)
+		if a.Partial() {
+			partial = append(partial, a.Name())
+			f.hiddenParents(a.Account, s.Grants)
+		}
+	}
+	if err := s.Grants.KeysErr; err != nil {
+		f.warn(health.Finding{
+			ID: "hidden_parents", Goals: goals(health.CDC), Unknown: true,
+			Text: "it is unknown whether granted tables have foreign keys to hidden ones: " + verdict.Plain(err.Error()),
+			Next: "check again. An account of kingbus needs REFERENCES ON *.* at the source",
+		})
+	}
+	for _, server := range append([]Server{s.Source}, s.Replicas...) {
+		if format := server.State.Variables["binlog_format"]; partial != nil && format != "" && format != "ROW" {
+			f.block(health.Finding{
+				ID: "grants_need_row", Server: server.Name, Goals: goals(health.CDC),
+				Text: "its binlog_format is " + format + ", and a change in statement format stops each client with " +
+					"table grants: " + firstOf(partial, ", "),
+				Next: "set binlog_format to ROW, and let the applications connect again",
+			})
+		}
+	}
+}
+
+func (f *findings) readsLogin(a Grantee) {
+	cdc, name := goals(health.CDC), input.Shell(a.User+"@"+a.Host)
+	login := "the MySQL login " + a.ReadsLogin.User + " of the account " + a.Name()
+	create := "run the output of `kingbus user reads-sql " + name + "` at the source"
+	switch {
+	case a.Privileges&account.Reads == 0:
+		return
+	case a.ReadsLogin.User == "":
+		f.block(health.Finding{
+			ID: "no_reads_login", Goals: cdc, Command: "kingbus user alter " + name + " --reads-user USER",
+			Text: "the account " + a.Name() + " has table grants, so it needs its own MySQL login to read tables",
+			Next: "USER is a new name. Then " + create,
+		})
+	case a.LoginErr != nil:
+		f.block(health.Finding{
+			ID: "reads_login_fails", Goals: cdc, Unknown: errors.Is(a.LoginErr, context.DeadlineExceeded),
+			Text: login + " fails: " + verdict.Plain(a.LoginErr.Error()), Next: "if the login is missing, " + create,
+		})
+		return
+	}
+	if len(a.Login.Excess) > 0 {
+		f.warn(health.Finding{
+			ID: "reads_login_wide", Goals: cdc, Next: "revoke these privileges, and " + create,
+			Text: login + " can read more than the table grants. At " + a.Login.Address + ", it has " +
+				firstOf(a.Login.Excess, "; "),
+		})
+	}
+	if len(a.Login.Unreadable) > 0 {
+		f.warn(health.Finding{
+			ID: "reads_login_narrow", Goals: cdc, Next: create,
+			Text: login + " has no SELECT on " + firstOf(a.Login.Unreadable, ", ") + ", so a snapshot may lack tables",
+		})
+	}
+}
+
+// hiddenParents adds the foreign keys from granted tables to others.
+func (f *findings) hiddenParents(a account.Account, g Grants) {
+	var keys []string
+	harm := "a replica with this account can stop with error 1452"
+	for _, k := range g.Keys {
+		child := account.TableGrant{Database: k.Schema, Table: k.Table}
+		parent := account.TableGrant{Database: k.ParentSchema, Table: k.Parent}
+		if !g.Source.Covers(a.Tables, child) || g.Source.Covers(a.Tables, parent) {
+			continue
+		}
+		key := child.String() + " to " + parent.String()
+		if k.Unlogged {
+			keys = slices.Insert(keys, 0, key+" (cascades)")
+			harm = "its clients miss cascaded changes, and a replica can stop with error 1452"
+		} else {
+			keys = append(keys, key)
+		}
+	}
+	if keys != nil {
+		f.warn(health.Finding{
+			ID: "hidden_parents", Goals: goals(health.CDC), Next: "grant the parent tables, too",
+			Text: "the account " + a.Name() + " has tables with foreign keys to hidden ones, so " + harm + ": " +
+				firstOf(keys, ", "),
+		})
+	}
+}
+
+// firstOf joins the beginning of a list.
+func firstOf(list []string, separator string) string {
+	const most = 5
+	if len(list) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(list[:most], separator), len(list)-most)
+	}
+	return strings.Join(list, separator)
+}

@@ -1,0 +1,62 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"kingbus/internal/admin/check"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/replication/readproxy"
+	"kingbus/internal/settings/account"
+)
+
+func (c credentials) Uses(user string) bool {
+	return user == c.cfg.Reads.User || user == c.following.Load().source.User ||
+		slices.ContainsFunc(c.roster.Now().Managed(), func(s mysqlctl.Server) bool { return s.User == user })
+}
+
+func (c credentials) ReadsSQL(ctx context.Context, a account.Account) (statements []string, err error) {
+	f := c.following.Load()
+	if f.source.Addr() == "" {
+		return nil, errors.New("no source is configured")
+	}
+	err = c.onSource(ctx, f, func(conn mysqlctl.Conn) error {
+		traits, err := readproxy.ReadTraits(ctx, conn)
+		statements = traits.LoginSQL(a)
+		return err
+	})
+	return statements, err
+}
+
+// inspectGrants asks the MySQL servers about the accounts with table grants, or with a login for reads.
+func (n *Node) inspectGrants(ctx context.Context) (found check.Grants) {
+	ctx, cancel := context.WithTimeout(ctx, check.InspectTime)
+	defer cancel()
+	partial := false
+	for _, a := range n.users.Table().All() {
+		if !a.Locked && (a.Partial() || a.ReadsLogin.User != "") {
+			found.Accounts, partial = append(found.Accounts, check.Grantee{Account: a}), partial || a.Partial()
+		}
+	}
+	var logins sync.WaitGroup
+	logins.Go(func() { // one at a time, because the server may have few free connections
+		for i := range found.Accounts {
+			if g := &found.Accounts[i]; g.ReadsLogin.User != "" {
+				g.Login, g.LoginErr = n.reads.CheckLogin(ctx, g.Account)
+			}
+		}
+	})
+	if partial {
+		found.KeysErr = n.onAccounts(ctx, func(c mysqlctl.Conn) (err error) {
+			if found.Source, err = readproxy.ReadTraits(ctx, c); err == nil {
+				found.Keys, err = instance.ReadForeignKeys(ctx, c)
+			}
+			return err
+		})
+	}
+	logins.Wait()
+	return found
+}
