@@ -19,7 +19,7 @@ import (
 
 // archived puts all finished files of the stream into an archive, removes all but the last two from the
 // disk, and starts a server that reads from both.
-func archived(t *testing.T, r *rig) {
+func archived(t *testing.T, r *rig, change ...func(*Config)) {
 	t.Helper()
 	folder := store.Folder(t.TempDir())
 	st := r.stream.Status()
@@ -49,7 +49,7 @@ func archived(t *testing.T, r *rig) {
 	}
 	t.Cleanup(func() { _ = old.Close() })
 	both := catalogue.Catalogue{Stream: r.stream, Archived: old}
-	r.serve(Config{Stream: both, Log: slog.New(slog.DiscardHandler), CatchUp: wait.Limit(), Hostname: "bus"})
+	r.serve(Config{Stream: both, Log: slog.New(slog.DiscardHandler), CatchUp: wait.Limit(), Hostname: "bus"}, change...)
 }
 
 // TestArchive: replicas that lack everything, and mysqlbinlog, get from an archive what was removed from

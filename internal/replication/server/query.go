@@ -10,7 +10,6 @@ import (
 	"kingbus/internal/mysql/readonly"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/settings/account"
 )
 
 // query answers COM_QUERY.
@@ -114,7 +113,7 @@ func (c *session) runHere(ctx context.Context, st sql.Statement, begin newResult
 	c.wasForwarded = false
 	show, _ := st.(*sql.Show)
 	if show != nil && show.What == sql.ShowBinlogEvents {
-		if err := c.may(account.ReplicationSlave); err != nil {
+		if err := c.mayListEvents(show); err != nil {
 			return c.reply(err)
 		}
 		c.sql.Record(nil)

@@ -159,11 +159,11 @@ func (c *session) end() (at binlog.Position) {
 }
 
 // dump answers a dump request until the dump ends, and then closes the connection.
-func (c *session) dump(ctx context.Context, req dump.Request) {
+func (c *session) dump(ctx context.Context, client dump.Client, req dump.Request) {
 	c.server.count.dumps.Add(1)
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	d := c.server.dumps.New(c.replica(), req)
+	d := c.server.dumps.New(client, req)
 	command := "Binlog Dump"
 	if req.GTID {
 		command = "Binlog Dump GTID"

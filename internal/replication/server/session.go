@@ -284,7 +284,7 @@ func (c *session) command(ctx context.Context, cmd byte, payload []byte) (again 
 	case wire.ComStmtFetch:
 		return true, c.fetch(ctx, payload)
 	case wire.ComRegisterReplica:
-		if err := c.mayReplicate(ctx); err != nil {
+		if _, err := c.mayReplicate(ctx); err != nil {
 			return true, c.answer(err)
 		}
 		reg, refusal := parseRegister(payload)
@@ -349,7 +349,8 @@ func (c *session) guarded(payload []byte, run func() error) (again bool, err err
 // binlogDump answers COM_BINLOG_DUMP and COM_BINLOG_DUMP_GTID. The connection always ends with the
 // dump.
 func (c *session) binlogDump(ctx context.Context, cmd byte, payload []byte) (again bool, err error) {
-	if err := c.mayReplicate(ctx); err != nil {
+	tables, err := c.mayReplicate(ctx)
+	if err != nil {
 		return true, c.answer(err)
 	}
 	var req dump.Request
@@ -361,7 +362,7 @@ func (c *session) binlogDump(ctx context.Context, cmd byte, payload []byte) (aga
 	}
 	if refusal == nil {
 		c.reads.Close() // a dump may take months, and needs no tables
-		c.dump(ctx, req)
+		c.dump(ctx, c.limited(tables), req)
 		return false, nil
 	}
 	if err := c.ws.WriteError(refusal); err != nil {

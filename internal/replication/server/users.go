@@ -58,18 +58,18 @@ func (c *session) may(p account.Privileges) error {
 	)
 }
 
-// mayReplicate is may for the commands of a replica. A refusal may stop the replica for good, so it
+// mayReplicate is mayDump for the commands of a replica. A refusal may stop the replica for good, so it
 // needs the latest accounts.
-func (c *session) mayReplicate(ctx context.Context) error {
-	refusal := c.may(account.ReplicationSlave)
+func (c *session) mayReplicate(ctx context.Context) (account.TableGrants, error) {
+	tables, refusal := c.mayDump()
 	if refusal == nil || c.server.cfg.RefreshAccounts == nil {
-		return refusal
+		return tables, refusal
 	}
 	doubt := c.server.cfg.RefreshAccounts(ctx)
-	if refusal = c.may(account.ReplicationSlave); refusal != nil && doubt != nil {
-		return doubt
+	if tables, refusal = c.mayDump(); refusal != nil && doubt != nil {
+		return nil, doubt
 	}
-	return refusal
+	return tables, refusal
 }
 
 // change applies a change of accounts.

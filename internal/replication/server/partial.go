@@ -1,0 +1,51 @@
+package server
+
+import (
+	"slices"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/sql"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/replication/server/dump"
+	"kingbus/internal/settings/account"
+	"kingbus/internal/storage/scan"
+)
+
+// An account with table grants lacks ReplicationSlave. This file has its only ways to the binlog.
+
+// mayDump returns the account's table grants, or an error if it may read no binlog. Use these grants for the
+// dump: a later look could find none because the last one was revoked.
+func (c *session) mayDump() (account.TableGrants, error) {
+	if a := c.Account(); a.Partial() {
+		return a.Tables, nil
+	}
+	return nil, c.may(account.ReplicationSlave)
+}
+
+// limited returns the client of a dump with some table grants. A whole dump has none, and ends if it gets some.
+func (c *session) limited(tables account.TableGrants) dump.Client {
+	client := c.replica()
+	for _, g := range tables {
+		client.Tables = append(client.Tables, scan.Name{Schema: g.Database, Table: g.Table})
+	}
+	if users := c.server.cfg.Users; users != nil {
+		var seen *account.Table
+		client.Regranted = func() bool {
+			before := seen
+			seen = users.Table()
+			return seen != before && !slices.Equal(c.Account().Tables, tables)
+		}
+	}
+	return client
+}
+
+// mayListEvents is may for SHOW BINLOG EVENTS. Table grants allow only the format description of a file, with
+// which canal finds the beginning of the binlog.
+func (c *session) mayListEvents(st *sql.Show) error {
+	tables, err := c.mayDump()
+	if len(tables) == 0 || st.From <= binlog.MagicSize && st.Limit != nil && st.Limit.Offset == 0 && st.Limit.Count == 1 {
+		return err
+	}
+	return wire.Errorf(wire.ErSpecificAccessDenied, "Access denied; SHOW BINLOG EVENTS needs REPLICATION SLAVE ON *.*. "+
+		"With table grants, use mysqlbinlog --read-from-remote-server")
+}
