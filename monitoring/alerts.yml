@@ -302,6 +302,12 @@ groups:
         annotations:
           summary: "the HTTP API of {{ $labels.instance }} refuses many requests ({{ $labels.reason }}): a client has an old token or certificate, or an attacker guesses"
           next_step: "its log has the addresses"
+      - alert: KingbusAuditLinesLost
+        expr: increase(kingbus_audit_lines_lost_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has lost lines of its audit log"
+          next_step: "check the disk of audit-log, or the reader of the node's log"
       - alert: KingbusCertificateEnds
         expr: kingbus_certificate_end_timestamp_seconds - time() < 21 * 24 * 3600
         for: 1h

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kingbus/internal/admin/api"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/mysql/wire"
@@ -95,7 +96,7 @@ func clientOf(cfg *config.Config) (*client, error) {
 		return nil, err
 	}
 	if a.TLS.Cert == "" {
-		return newClient("http://"+a.Listen, token, nil), nil
+		return provingClient(api.Config{URL: "http://" + a.Listen, Token: token}, localToken(cfg)), nil
 	}
 	trust, err := trustOnly(a.TLS.Cert)
 	if err != nil {
@@ -105,7 +106,8 @@ func clientOf(cfg *config.Config) (*client, error) {
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "localhost"
 	}
-	c := newClient("https://"+net.JoinHostPort(host, port), token, trust)
+	base := "https://" + net.JoinHostPort(host, port)
+	c := provingClient(api.Config{URL: base, Token: token, TLS: trust}, localToken(cfg))
 	c.listen = a.Listen
 	return c, err
 }
@@ -137,6 +139,15 @@ func trustOnly(file string) (*tls.Config, error) {
 			return nil
 		},
 	}, nil
+}
+
+// localToken returns the local token of the node with the same settings, or "".
+func localToken(cfg *config.Config) string {
+	if cfg.DataDir == "" {
+		return ""
+	}
+	token, _ := keys.ReadToken(filepath.Join(cfg.DataDir, "keys", keys.LocalTokenFile)) // the node says if it needs it
+	return token
 }
 
 // findToken returns the token of the node with the same settings, or "" if no setting names its

@@ -21,7 +21,13 @@ type client struct {
 
 // newClient returns a client. trust is the TLS configuration for https.
 func newClient(base, token string, trust *tls.Config) *client {
-	return &client{Client: api.NewClient(api.Config{URL: base, Token: token, TLS: trust})}
+	return provingClient(api.Config{URL: base, Token: token, TLS: trust}, "")
+}
+
+// provingClient returns a client that also works while its shared token is off: see api.ProofHeader.
+func provingClient(cfg api.Config, proof string) *client {
+	cfg.Proof = proof
+	return &client{Client: api.NewClient(cfg)}
 }
 
 func (c *client) cluster() remote.Cluster { return remote.Cluster{Client: c.Client} }

@@ -138,7 +138,7 @@ func checkConfig(ctx context.Context, p process, file string) (warnings []string
 	if warnings, err = cfg.CheckServe(); err != nil {
 		return nil, err
 	}
-	if _, err := node.New(cfg, slog.New(slog.DiscardHandler), version); err != nil {
+	if _, err := node.New(cfg, slog.New(slog.DiscardHandler), nil, version); err != nil {
 		return nil, err
 	}
 	_, warning, err := node.OpenArchive(ctx, cfg.Archive, nil)

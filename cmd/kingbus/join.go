@@ -182,7 +182,7 @@ func (j *joiner) add(ctx context.Context, cfg *config.Config) (api.Cluster, erro
 	if err != nil {
 		return api.Cluster{}, err
 	}
-	c := newClient(j.base, token, trust)
+	c := provingClient(api.Config{URL: j.base, Token: token, TLS: trust}, j.progress.Claim)
 	node := api.NewNode{Name: cfg.Peers.Name, Address: cfg.Peers.Advertise}
 	if err := api.OpAddNode.Call(ctx, c.Client, node); err != nil {
 		return api.Cluster{}, fmt.Errorf("add %s, which the other nodes must reach at %s (peer-advertise): %w",

@@ -157,7 +157,7 @@ func rootCommand(p process) *cobra.Command {
 		findingCommand(p), consoleCommand(p), eventsCommand(p), healthCommand(p), instancesCommand(p),
 		sourceCommand(p), serverCommand(p), nodeCommand(p), userCommand(p), replicaCommand(p), slotCommand(p),
 		binlogCommand(p), exportCommand(p), archiveCommand(p), backupCommand(p), restoreCommand(p), undoCommand(p),
-		verifyCommand(p), inspectCommand(p), recoverCommand(p), versionCommand(p), manCommand(),
+		verifyCommand(p), inspectCommand(p), recoverCommand(p), tokenCommand(p), versionCommand(p), manCommand(),
 	)
 	addInstanceFlag(root, p)
 	explainUsage(root)

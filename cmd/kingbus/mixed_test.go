@@ -26,7 +26,7 @@ func harmless() map[string][]string {
 			"export",
 			"events", "finding list",
 			"health", "instances", "node list", "replica list", "server list", "server surplus", "server rewinds",
-			"slot list",
+			"slot list", "token list",
 			"source connections", "source show", "status", "user list", "user reads-sql", "verify",
 		},
 		"needs no running node": {

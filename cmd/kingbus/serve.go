@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/signal"
 	"runtime"
@@ -81,12 +80,13 @@ and its own name and address. To add a node later, start it with --join instead 
 		}
 		log := logging.New(logging.Config{
 			Out: p.stderr, Level: cfg.LogLevel, JSON: cfg.LogFormat == "json", Node: cfg.Peers.Name,
+			Audit: cfg.AuditLog,
 		})
 		defer log.Close(lastLines)
 		for _, w := range warnings {
 			log.Warn(w)
 		}
-		if err = serve(ctx, cfg, log.Logger); err != nil {
+		if err = serve(ctx, cfg, log); err != nil {
 			if cfg.LogFormat == "json" { // the output must be JSON only
 				log.Error("kingbus failed", "error", err)
 			} else {
@@ -103,7 +103,7 @@ and its own name and address. To add a node later, start it with --join instead 
 const lastLines = time.Second
 
 // serve runs a node until ctx ends or something fails.
-func serve(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
+func serve(ctx context.Context, cfg *config.Config, log *logging.Log) error {
 	if os.Getenv("GOGC") == "" {
 		// The live heap is bounded and small, about 40 MB. With half as many garbage collections,
 		// the process needs about 40 MB more, and saves a few percent of CPU.
@@ -115,7 +115,7 @@ func serve(ctx context.Context, cfg *config.Config, log *slog.Logger) error {
 	}
 	crashBySignal()
 	log.Info("starting kingbus", "version", version, "data_dir", cfg.DataDir)
-	n, err := node.New(cfg, log, version)
+	n, err := node.New(cfg, log.Logger, log.Audit, version)
 	if err == nil {
 		err = n.Run(ctx)
 	}

@@ -1,9 +1,8 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
 	"crypto/x509"
 	"errors"
 	"net"
@@ -13,11 +12,12 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/keys"
+	"kingbus/internal/settings/token"
 )
 
 // caller describes the client that sent a request.
 type caller struct {
-	rights      api.Rights
+	identity
 	from        string  // the client's address
 	certificate string  // subject of the certificate that authorizes the client; "" without one
 	session     bool    // the rights are those of a session of the console
@@ -36,10 +36,7 @@ func (c caller) attributes() []any {
 // actor describes a caller that may change something, for the list of events.
 func (c caller) actor() string {
 	host, _, _ := net.SplitHostPort(c.from) // the address of a TCP connection has a port
-	if c.certificate != "" {
-		return "certificate " + c.certificate + " from " + host
-	}
-	return "admin token from " + host
+	return c.who + " from " + host
 }
 
 type callerKey struct{}
@@ -62,48 +59,23 @@ func (s *Server) caller(r *http.Request) caller {
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		if s.trusted(r.TLS.PeerCertificates) {
 			c.rights, c.certificate = api.MayChange, r.TLS.PeerCertificates[0].Subject.String()
+			hash := token.HashOf(s.cfg.Token()) // a new admin token ends the sessions of certificates
+			c.who, c.valid = "certificate "+c.certificate, func() bool { return isToken(s.cfg.Token, hash) }
 			return c
 		}
 		c.refused = refusedCertificate
 	}
 	authorization := r.Header.Get("Authorization")
 	if authorization == "" {
-		c.rights = s.sessions.of(r, false)
+		c.identity = s.sessions.of(r, false)
 		c.session = c.rights > api.MayNothing
 		return c
 	}
 	if scheme, given, _ := strings.Cut(authorization, " "); strings.EqualFold(scheme, "Bearer") {
-		c.rights = s.rightsOf(strings.TrimSpace(given))
+		c.identity = s.identify(r, strings.TrimSpace(given))
 	}
 	c.refused = refusedToken
 	return c
-}
-
-// tokenFor returns the token that gives the rights, or "".
-func (c *Config) tokenFor(may api.Rights) string {
-	switch {
-	case may > api.MayLook:
-		return c.Token()
-	case c.ReadToken != nil:
-		return c.ReadToken()
-	}
-	return ""
-}
-
-// rightsOf returns the rights that a token gives.
-func (s *Server) rightsOf(token string) api.Rights {
-	got := sha256.Sum256([]byte(token))
-	is := func(own string) bool {
-		want := sha256.Sum256([]byte(own))
-		return own != "" && subtle.ConstantTimeCompare(want[:], got[:]) == 1
-	}
-	switch {
-	case is(s.cfg.tokenFor(api.MayLook)): // first, in case both files have the same token
-		return api.MayLook
-	case is(s.cfg.tokenFor(api.MayChange)):
-		return api.MayChange
-	}
-	return api.MayNothing
 }
 
 // trusted reports whether a client's certificate is still valid. It was valid when the connection
@@ -194,11 +166,11 @@ func (s *Server) guarded(need api.Rights, next http.HandlerFunc) http.HandlerFun
 				s.refused.note(c.refused, c.from)
 			}
 			w.Header().Set("WWW-Authenticate", `Bearer realm="kingbus"`)
-			s.fail(w, fail(api.CodeUnauthorized, "this request needs the token of the node, or a certificate that the "+
-				"node trusts"))
+			s.fail(w, cmp.Or(c.denial, fail(api.CodeUnauthorized,
+				"this request needs the token of the node, or a certificate that the node trusts")))
 			return
 		}
-		if c.rights < need {
+		if c.rights < need && !c.mayJoin(r) {
 			s.fail(w, fail(api.CodeForbidden, "this token or session may only read"))
 			return
 		}

@@ -329,7 +329,7 @@ func TestAuditCertificate(t *testing.T) {
 	files, m := issue(t, t.TempDir())
 	s := newTLSServer(t, files)
 	var log bytes.Buffer
-	s.audit = slog.New(slog.NewTextHandler(&log, nil))
+	s.changes = slog.New(slog.NewTextHandler(&log, nil))
 	r := httptest.NewRequest("POST", "https://localhost/api/v1/source/stop", nil)
 	r.Header.Set("Content-Type", "application/json")
 	r.TLS = &tls.ConnectionState{

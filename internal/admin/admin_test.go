@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/replication/server"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/settings/slot"
+	"kingbus/internal/settings/token"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
 	"kingbus/test/kit/bubble"
@@ -173,6 +174,7 @@ func sample() api.Status {
 func testConfig() Config {
 	return Config{
 		Token:      fixedToken,
+		Tokens:     token.NewStore(&keeper{}),
 		Users:      &users{},
 		Follow:     newFollow(),
 		NewHistory: planHistory,

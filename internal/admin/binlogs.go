@@ -65,6 +65,7 @@ func (s *Server) binlog(r *http.Request) (download, error) {
 		text := fmt.Sprintf("there is no binlog file %q here; %s", name, fileHint(files))
 		return download{}, fail(api.CodeNotFound, text)
 	}
+	trailOf(r.Context()).line().Set("file", name) // the path may say "current"
 	return download{name, func(out io.Writer) error { return s.cfg.Binlog.Export(r.Context(), name, out) }}, nil
 }
 

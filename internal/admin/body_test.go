@@ -14,7 +14,7 @@ import (
 func TestLargeBodies(t *testing.T) {
 	var s Server
 	send := func(ctx context.Context, size int) error {
-		ctx = context.WithValue(ctx, callerKey{}, caller{rights: api.MayLook})
+		ctx = context.WithValue(ctx, callerKey{}, caller{identity: identity{rights: api.MayLook}})
 		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", strings.NewReader(strings.Repeat(" ", size)))
 		r.Header.Set("Content-Type", "application/json")
 		_, err := s.bodyUpTo(httptest.NewRecorder(), r, maxSetBody)

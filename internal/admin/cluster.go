@@ -28,6 +28,9 @@ func (s *Server) addNode(ctx context.Context, _ *http.Request, n api.NewNode) (s
 	if n.Name == "" || n.Address == "" {
 		return "", fail(api.CodeBadRequest, `the body must be {"name": "NAME", "address": "HOST:PORT"}`)
 	}
+	if joins := callerOf(ctx).joins; joins != "" && joins != n.Name {
+		return "", NewError(api.CodeForbidden, "this join token may add only "+joins, "run `kingbus node add` on a node")
+	}
 	return fmt.Sprintf("add %s at %s", n.Name, n.Address), s.cfg.Group.Add(ctx, n.Name, n.Address)
 }
 
@@ -53,7 +56,7 @@ func (s *Server) verify(r *http.Request, _ api.None, out *lineWriter[api.VerifyL
 
 // runVerify runs a verification, which may take hours. work sends its progress, and returns the last line.
 // Only one runs at a time, because it reads all data. A client that has the last line can start the next one.
-func runVerify[L any](s *Server, out *lineWriter[L], work func() L) error {
+func runVerify[L api.Line](s *Server, out *lineWriter[L], work func() L) error {
 	select {
 	case s.verifies <- struct{}{}:
 	default:

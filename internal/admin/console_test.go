@@ -86,7 +86,7 @@ func TestEqualTokens(t *testing.T) {
 	token := readToken
 	s := newServerWith(t, func(cfg *Config) { cfg.ReadToken = func() string { return token } })
 	token = testToken // its file changes later
-	if got := s.rightsOf(token); got != api.MayLook {
+	if got := s.identify(httptest.NewRequest("GET", "/", nil), token).rights; got != api.MayLook {
 		t.Errorf("the token gives the rights %d, want %d", got, api.MayLook)
 	}
 }

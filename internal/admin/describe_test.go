@@ -67,8 +67,8 @@ func describe(t *testing.T, routes []route) object {
 				"token": object{
 					"type":   "http",
 					"scheme": "bearer",
-					"description": "The node's token, from the file keys/admin-token in the data directory or from " +
-						"--admin-token-file",
+					"description": "A named token. Or the shared one, from keys/admin-token in the data directory or " +
+						"from --admin-token-file",
 				},
 				"certificate": object{
 					"type":        "mutualTLS",

@@ -117,5 +117,8 @@ func (s *Server) redeem(ctx context.Context, r *http.Request, q enroll.Request) 
 			"run `kingbus node token` on a node, and join with the new token",
 		}
 	}
+	if err == nil {
+		trailOf(ctx).loggedIn(identity{who: "join token of " + q.Name, rights: api.MayLook})
+	}
 	return bundle, "give the settings and secrets of the nodes to " + q.Name, err
 }

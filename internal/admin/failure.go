@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/budget"
@@ -20,6 +21,7 @@ import (
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
+	"kingbus/internal/settings/token"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/inspect"
@@ -50,7 +52,7 @@ func kinds() []kind {
 		{
 			api.CodeForbidden,
 			http.StatusForbidden,
-			"use the token in keys/admin-token of the data directory; in the console, copy the command into a shell",
+			"use a token that is not read-only; in the console, copy the command into a shell",
 		},
 		{api.CodeNotFound, http.StatusNotFound, api.NextPath},
 		{api.CodeMethodNotAllowed, http.StatusMethodNotAllowed, "use one of the methods in the Allow header"},
@@ -102,7 +104,17 @@ func NewError(code api.Code, text, next string) error { return &failure{code, er
 
 // known lists errors of other packages with their code and next step. The first entry that matches
 // an error applies.
-func known() []failure { return append(knownOfCluster(), knownOfData()...) }
+func known() []failure { return slices.Concat(knownOfCluster(), knownOfData(), knownOfTokens()) }
+
+func knownOfTokens() []failure {
+	return []failure{
+		{api.CodeBadRequest, token.ErrName, ""},
+		{api.CodeBadRequest, token.ErrSharing, ""},
+		{api.CodeConflict, token.ErrExists, "choose another name, or run `kingbus token revoke` first"},
+		{api.CodeConflict, token.ErrTooMany, "revoke some; `kingbus token list` shows the expired ones"},
+		{api.CodeNotFound, token.ErrUnknown, "`kingbus token list` shows the tokens"},
+	}
+}
 
 func knownOfCluster() []failure {
 	return []failure{
@@ -185,7 +197,7 @@ func knownOfData() []failure {
 			"`kingbus replica list` shows the replicas of this node; each node has its own",
 		},
 		{api.CodeBadRequest, search.ErrRequest, ""},
-		{api.CodeForbidden, search.ErrValues, "use the token in keys/admin-token of the data directory"},
+		{api.CodeForbidden, search.ErrValues, "use a token that is not read-only"},
 		{api.CodeNotFound, stream.ErrNoHistory, "`kingbus status` shows the histories"},
 		{api.CodeConflict, stream.ErrHistoryOutdated, "run the command again"},
 		{api.CodeNotFound, stream.ErrNoFile, "`kingbus binlog list` shows the files"},
@@ -254,6 +266,9 @@ func FailureOf(err error) (status int, out api.Failure) {
 // fail answers with an error.
 func (s *Server) fail(w http.ResponseWriter, err error) {
 	status, f := FailureOf(err)
+	if t, ok := w.(*trail); ok {
+		t.code = f.Code
+	}
 	s.json(w, status, f)
 }
 

@@ -27,6 +27,7 @@ import (
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/slot"
+	"kingbus/internal/settings/token"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
@@ -167,6 +168,7 @@ func newAttacked(t testing.TB) *attacked {
 		Users: changedUsers{c}, Servers: changedServers{c}, Binlog: changedBinlog{c}, Group: changedGroup{c}, Dumps: c,
 		Follow:     follow.NewStore(keeper, false, func() bool { return false }),
 		NewHistory: planHistory,
+		Tokens:     token.NewStore(keeper),
 		Variables:  variable.NewStore(keeper, variable.Values{}),
 		Slots:      changedSlots{c},
 		Archive:    oneFile{},

@@ -14,7 +14,8 @@ func (s *Server) newHistory(r *http.Request, ask history.Request, out *lineWrite
 	out.begin()
 	plan, err := s.cfg.NewHistory(journal.WithActor(r.Context(), caller.actor()), ask)
 	if plan.Begun {
-		s.audit.Info(
+		trailOf(r.Context()).changed("begin a new history", nil)
+		s.changes.Info(
 			"API change applied",
 			append([]any{"change", "begin a new history"}, caller.attributes()...)...)
 	}

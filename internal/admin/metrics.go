@@ -100,6 +100,8 @@ func (m *scrape) node() {
 		[]string{"reason"},
 		m.s.refused.each,
 	)
+	m.counter("audit_lines_lost_total", "Lines of the audit log that were lost, because their reader or disk was "+
+		"too slow, or has failed.", float64(m.s.cfg.Audit.Lost()))
 	m.gauges(
 		"certificate_end_timestamp_seconds",
 		"When the node's certificate expires, for replicas, other nodes or clients of the HTTP API.",

@@ -143,6 +143,10 @@ func bodyFor(method, path string) string {
 			"begin": true}`
 	case "/api/v1/variables":
 		return `{"set": {"kingbus_retain_size": "5"}, "reset": ["binlog_expire_logs_seconds"]}`
+	case "/api/v1/tokens":
+		return `{"name": "ann", "read_only": true, "seconds": 5}`
+	case "/api/v1/shared-tokens":
+		return `{"shared": "on"}`
 	case "/api/v1/slots":
 		return `{"name": "s", "user": "u", "server_id": 7, "file": "b.000001", "max_bytes": 5, "max_seconds": 5}`
 	case "/api/v1/binlogs/find":

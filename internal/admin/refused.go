@@ -47,8 +47,8 @@ func newRefusals(log *slog.Logger, now func() time.Time) *refusals {
 		{
 			why:  refusedToken,
 			says: "HTTP API request with a wrong token",
-			next: "if the client is yours, give it the token from keys/admin-token in the data directory, " +
-				"or from --admin-token-file; otherwise block it",
+			next: "if the client is yours, give it a token from `kingbus token create`, or the one from " +
+				"--admin-token-file; otherwise block it",
 		},
 		{
 			why:  refusedCertificate,

@@ -26,7 +26,7 @@ func (s *Server) routes(metrics http.HandlerFunc) []route {
 	return slices.Concat(
 		s.generalRoutes(metrics), s.clusterRoutes(), s.sourceRoutes(), s.protectionRoutes(), s.serverRoutes(),
 		s.binlogRoutes(),
-		s.archiveRoutes(), s.enrollRoutes(), s.passwordRoutes(),
+		s.archiveRoutes(), s.enrollRoutes(), s.passwordRoutes(), s.tokenRoutes(),
 		s.settingRoutes(), s.consoleRoutes(), profiles(),
 	)
 }
@@ -186,7 +186,7 @@ func (s *Server) mux(routes []route) http.Handler {
 		if r.Needs > api.MayNothing {
 			handle = s.guarded(r.Needs, handle)
 		}
-		mux.HandleFunc(r.Pattern(), handle)
+		mux.HandleFunc(r.Pattern(), s.audited(r.ID, handle))
 	}
 	return s.unrouted(mux)
 }

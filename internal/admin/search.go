@@ -61,7 +61,12 @@ func (s *Server) admitScan(able bool) (done func(), err error) {
 }
 
 func (s *Server) runSearch(r *http.Request, req search.Request, emit func(search.Line) error) error {
-	return s.runScan(r, func(ctx context.Context) error { return s.cfg.Search.Run(ctx, req, mayReadData(r), emit) })
+	return s.runScan(r, func(ctx context.Context) error {
+		return s.cfg.Search.Run(ctx, req, mayReadData(r), func(l search.Line) error {
+			trailOf(ctx).found(l)
+			return emit(l)
+		})
+	})
 }
 
 // runScan runs a search or an undo until the client leaves or the server stops.
@@ -70,6 +75,7 @@ func (s *Server) runScan(r *http.Request, run func(context.Context) error) error
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
 	err := run(ctx)
+	trailOf(ctx).failed(err) // a page of the console has sent its status already
 	if err != nil && s.stopping.Err() != nil {
 		return &failure{api.CodeUnavailable, errors.New("the node is shutting down"), "use another node"}
 	}

@@ -70,7 +70,9 @@ func serveExchange[Q, R any](
 		ctx, release := s.changeContext(op.Operation, w, r)
 		defer release()
 		response, what, err := do(ctx, r, q)
-		if err := s.logChange(ctx, what, err); err != nil {
+		err = s.logChange(ctx, what, err)
+		trailOf(ctx).changed(what, err)
+		if err != nil {
 			return err
 		}
 		if op.Response == nil {
@@ -130,15 +132,17 @@ func serveLines[Q any, L api.Line](
 		if err != nil {
 			return err
 		}
-		return do(r, q, &lineWriter[L]{patientWriter{w: w, control: http.NewResponseController(w)}, s.cfg.Log})
+		out := patientWriter{w: w, control: http.NewResponseController(w)}
+		return do(r, q, &lineWriter[L]{out, s.cfg.Log, trailOf(r.Context())})
 	})}
 }
 
 // lineWriter writes lines of JSON. It ignores write errors, because the request's context ends when the
 // client disconnects.
-type lineWriter[L any] struct {
-	out patientWriter
-	log *slog.Logger
+type lineWriter[L api.Line] struct {
+	out   patientWriter
+	log   *slog.Logger
+	trail *trail
 }
 
 // begin sends the header at once, because the first line takes a while.
@@ -149,6 +153,9 @@ func (l *lineWriter[L]) begin() {
 }
 
 func (l *lineWriter[L]) send(line L) {
+	if f := api.FailureIn(line); f != nil {
+		l.trail.code = f.Code
+	}
 	b, err := json.Marshal(line)
 	if err != nil {
 		l.log.Error("cannot encode an answer", "error", err)
@@ -188,7 +195,7 @@ func (s *Server) logChange(ctx context.Context, what string, err error) error {
 	caller := callerOf(ctx).attributes()
 	if err == nil {
 		if what != "" {
-			s.audit.Info("API change applied", append([]any{"change", what}, caller...)...)
+			s.changes.Info("API change applied", append([]any{"change", what}, caller...)...)
 		}
 		return nil
 	}
@@ -199,7 +206,7 @@ func (s *Server) logChange(ctx context.Context, what string, err error) error {
 		}
 	}
 	if _, f := FailureOf(err); what != "" && f.Code == api.CodeUncertain {
-		s.audit.Warn("API change may have been applied", append([]any{"change", what, "error", err}, caller...)...)
+		s.changes.Warn("API change may have been applied", append([]any{"change", what, "error", err}, caller...)...)
 	}
 	return err
 }

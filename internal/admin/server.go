@@ -28,6 +28,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/token"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
 )
@@ -89,6 +90,14 @@ type Config struct {
 	Token func() string
 	// ReadToken returns a token that may only look: see api.MayLook. It is optional.
 	ReadToken func() string
+	// LocalToken returns the token that works only from this machine. It is optional.
+	LocalToken func() string
+	// Tokens has the named tokens, and says whether Token and ReadToken are valid.
+	Tokens *token.Store
+	// Joining is enroll.Store.Joining. It is optional.
+	Joining func(claim string) (node string)
+	// Audit may be nil.
+	Audit *logging.Audit
 	// TLS is the configuration for https; nil means http. Clients with a verified certificate need
 	// no token.
 	TLS *tls.Config
@@ -116,7 +125,7 @@ type Server struct {
 	console     Console
 	managed     *managedServers
 	rates       rates
-	audit       *slog.Logger    // logs changes; it writes every line
+	changes     *slog.Logger    // logs changes; it writes every line
 	stopping    context.Context // done after stop; then no answer is delayed any more
 	stop        context.CancelFunc
 	views       chan struct{} // has one token for each client that looks into the binlog
@@ -138,13 +147,13 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Status == nil || cfg.Binlog == nil || cfg.Group == nil || cfg.Users == nil || cfg.Follow == nil ||
 		cfg.Dumps == nil ||
 		cfg.Variables == nil || cfg.Servers == nil || cfg.Slots == nil || cfg.Archive == nil ||
-		cfg.Primary == nil || cfg.Restore == nil || cfg.Console == nil {
+		cfg.Primary == nil || cfg.Restore == nil || cfg.Console == nil || cfg.Tokens == nil {
 		return nil, errors.New("admin: the configuration lacks a part of the node")
 	}
 	if cfg.Token == nil || cfg.Token() == "" {
 		return nil, errors.New("admin: the configuration has no token")
 	}
-	if cfg.tokenFor(api.MayLook) == cfg.Token() {
+	if cfg.ReadToken != nil && cfg.ReadToken() == cfg.Token() {
 		return nil, errors.New("the read-only token of the HTTP API equals the token of administrators: " +
 			"write another one into --admin-read-token-file")
 	}
@@ -157,8 +166,8 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg:       cfg,
 		refused:   newRefusals(cfg.Log, cfg.Now),
-		sessions:  newSessions(cfg.Now, cfg.tokenFor),
-		audit:     logging.Complete(cfg.Log),
+		sessions:  newSessions(cfg.Now),
+		changes:   logging.Complete(cfg.Log),
 		views:     make(chan struct{}, maxViews),
 		responses: make(chan struct{}, maxResponses),
 		searches:  make(chan struct{}, maxSearches),

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -34,8 +35,6 @@ const (
 type sessions struct {
 	cookie string
 	now    func() time.Time
-	// token returns the token that gives the rights. After it has changed, old logins are not valid.
-	token func(api.Rights) string
 
 	mu    sync.Mutex
 	codes []login
@@ -45,27 +44,22 @@ type sessions struct {
 // login is a code or a session. It is known by the hash of its secret.
 type login struct {
 	secret [sha256.Size]byte
-	token  [sha256.Size]byte // the hash of the token at the login
-	rights api.Rights
-	began  time.Time
-	used   time.Time
+	identity
+	began time.Time
+	used  time.Time
 }
 
-func newSessions(now func() time.Time, token func(api.Rights) string) *sessions {
-	return &sessions{cookie: "kingbus_" + rand.Text()[:8], now: now, token: token}
-}
-
-func (s *sessions) tokenOf(may api.Rights) [sha256.Size]byte {
-	return sha256.Sum256([]byte(s.token(may)))
+func newSessions(now func() time.Time) *sessions {
+	return &sessions{cookie: "kingbus_" + rand.Text()[:8], now: now}
 }
 
 // add adds a login to a list, and returns its secret. The list keeps at most that many logins with
 // the same rights.
-func (s *sessions) add(list *[]login, most int, may api.Rights) string {
+func (s *sessions) add(list *[]login, most int, id identity) string {
 	secret, now := rand.Text(), s.now()
-	*list = append(*list, login{sha256.Sum256([]byte(secret)), s.tokenOf(may), may, now, now})
+	*list = append(*list, login{sha256.Sum256([]byte(secret)), id, now, now})
 	for i, l := range slices.Backward(*list) {
-		if l.rights != may {
+		if l.rights != id.rights {
 			continue
 		}
 		most--
@@ -78,41 +72,41 @@ func (s *sessions) add(list *[]login, most int, may api.Rights) string {
 }
 
 // code returns a code for one login.
-func (s *sessions) code(may api.Rights) string {
+func (s *sessions) code(id identity) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.add(&s.codes, maxCodes, may)
+	return s.add(&s.codes, maxCodes, id)
 }
 
-// redeem exchanges a code for its rights.
-func (s *sessions) redeem(code string) api.Rights {
+// redeem exchanges a code for its identity.
+func (s *sessions) redeem(code string) identity {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	want := sha256.Sum256([]byte(code))
 	for i, c := range s.codes {
 		if c.secret == want {
 			s.codes = append(s.codes[:i:i], s.codes[i+1:]...)
-			if s.now().Sub(c.began) < codeTime && c.token == s.tokenOf(c.rights) {
-				return c.rights
+			if s.now().Sub(c.began) < codeTime && c.valid() {
+				return c.identity
 			}
 			break
 		}
 	}
-	return api.MayNothing
+	return identity{}
 }
 
 // begin opens a session, and returns the value of its cookie.
-func (s *sessions) begin(may api.Rights) string {
+func (s *sessions) begin(id identity) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.add(&s.open, maxSessions, may)
+	return s.add(&s.open, maxSessions, id)
 }
 
-// of returns the rights of the session that the request belongs to. end ends the session.
-func (s *sessions) of(r *http.Request, end bool) api.Rights {
+// of returns the identity of the session that the request belongs to. end ends the session.
+func (s *sessions) of(r *http.Request, end bool) identity {
 	c, err := r.Cookie(s.cookie)
 	if err != nil {
-		return api.MayNothing
+		return identity{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,47 +116,47 @@ func (s *sessions) of(r *http.Request, end bool) api.Rights {
 		if l.secret != want {
 			continue
 		}
-		may := l.rights
-		if end || now.Sub(l.used) >= sessionIdle || now.Sub(l.began) >= sessionTime || l.token != s.tokenOf(may) {
+		if end || now.Sub(l.used) >= sessionIdle || now.Sub(l.began) >= sessionTime || !l.valid() {
 			s.open = append(s.open[:i:i], s.open[i+1:]...)
-			return api.MayNothing
+			return identity{}
 		}
 		l.used = now
-		return may
+		return l.identity
 	}
-	return api.MayNothing
+	return identity{}
 }
 
 func (s *Server) loginCode(ctx context.Context, _ *http.Request, _ api.None) (api.LoginCode, string, error) {
 	if callerOf(ctx).session {
 		return api.LoginCode{}, "", fail(api.CodeForbidden, "a session of the console cannot begin another one")
 	}
-	code := s.sessions.code(min(callerOf(ctx).rights, api.MayRead))
+	code := s.sessions.code(callerOf(ctx).reading())
 	return api.LoginCode{Code: code, Seconds: int(codeTime.Seconds())}, "", nil
 }
 
 // login begins a session, and sets its cookie.
 func (s *Server) login(w http.ResponseWriter, r *http.Request, l api.Login) error {
 	c := callerOf(r.Context())
-	may := c.rights
+	id := c.identity
 	switch {
 	case l.Code != "":
-		may = s.sessions.redeem(l.Code)
+		id = s.sessions.redeem(l.Code)
 	case l.Token != "":
-		may = s.rightsOf(strings.TrimSpace(l.Token))
+		id = s.identify(r, strings.TrimSpace(l.Token))
 	case c.session:
-		may = api.MayNothing
+		id = identity{}
 	}
-	if may == api.MayNothing {
+	trailOf(r.Context()).loggedIn(id)
+	if id.rights == api.MayNothing {
 		s.refused.note(refusedToken, c.from)
 		if conn := connOf(r.Context()); conn != nil {
 			conn.Failed(s.stopping)
 		}
-		return &failure{
-			api.CodeUnauthorized, errLogin, "run `kingbus console` for a new address, or give the token of the node",
-		}
+		return cmp.Or[error](id.denial, &failure{
+			api.CodeUnauthorized, errLogin, "run `kingbus console` for a new address, or give your token",
+		})
 	}
-	http.SetCookie(w, s.cookie(s.sessions.begin(min(may, api.MayRead)), 0))
+	http.SetCookie(w, s.cookie(s.sessions.begin(id.reading()), 0))
 	return nil
 }
 

@@ -13,8 +13,8 @@ func TestSeparateLoginLimits(t *testing.T) {
 	administrator, reader := enter(t, s, code(t, s, testToken)), enter(t, s, code(t, s, readToken))
 	unused := code(t, s, testToken)
 	for range maxSessions {
-		s.sessions.code(api.MayLook)
-		s.sessions.begin(api.MayLook)
+		s.sessions.code(identity{rights: api.MayLook})
+		s.sessions.begin(identity{rights: api.MayLook})
 	}
 	if w := browse(s, "GET", "/api/v1/status", "", administrator); w.Code != http.StatusOK {
 		t.Errorf("the session of the administrator: %d", w.Code)

@@ -18,9 +18,9 @@ func (k *keeper) Settings() meta.Settings { return k.now }
 
 func (k *keeper) AwaitSettings(context.Context, uint64) (meta.Settings, error) { return k.now, nil }
 
-func (k *keeper) ChangeSettings(_ context.Context, _ uint64, values map[string]json.RawMessage) error {
-	k.now = meta.Settings{Revision: k.now.Revision + 1, Values: values}
-	return nil
+func (k *keeper) ChangeSettings(_ context.Context, _ uint64, values map[string]json.RawMessage) (err error) {
+	k.now, err = k.now.Apply(k.now.Revision+1, meta.Change{Revision: k.now.Revision, Values: values})
+	return err
 }
 
 // newFollow returns a real follow.Store with settings in memory, for a node without a source that

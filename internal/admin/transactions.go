@@ -109,6 +109,9 @@ func (s *Server) transactionsIn(r *http.Request, file string) (out api.Transacti
 		out.Transactions, out.Next, err = s.viewer().List(ctx, at, int(min(count, viewer.MaxTransactions)))
 		return s.blamePosition(ctx, at, err)
 	})
+	for _, t := range out.Transactions {
+		trailOf(r.Context()).viewed(t.Summary)
+	}
 	if out.Transactions == nil {
 		out.Transactions = []viewer.Transaction{}
 	}
@@ -137,6 +140,9 @@ func (s *Server) events(r *http.Request) (out api.TransactionEvents, err error) 
 	})
 	if errors.Is(err, stream.ErrEnd) {
 		err = fail(api.CodeNotFound, "no transaction begins there yet")
+	}
+	if err == nil {
+		trailOf(r.Context()).viewed(out.Transaction)
 	}
 	out.Hidden = !mayReadData(r)
 	return out, err

@@ -27,6 +27,7 @@ func (s *Server) undo(r *http.Request, req undo.Request, out *lineWriter[api.Und
 	var encoded []byte
 	err = s.runScan(r, func(ctx context.Context) error {
 		return s.cfg.Undo.Run(ctx, req, func(l undo.Line) error {
+			trailOf(ctx).undone(req, l)
 			if l.Script != "" {
 				encoded = api.AppendScriptLine(encoded[:0], l.Script)
 				out.sendEncoded(encoded)

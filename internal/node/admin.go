@@ -9,8 +9,10 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/console"
+	"kingbus/internal/admin/enroll"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/failover/switchover"
+	"kingbus/internal/settings/token"
 )
 
 // adminURL returns the address of the HTTP API for the log.
@@ -23,7 +25,7 @@ func (n *Node) adminURL() string {
 }
 
 func (n *Node) startAdmin() error {
-	token, err := n.token(keys.TokenFile, n.cfg.Admin.TokenFile)
+	adminToken, err := n.token(keys.TokenFile, n.cfg.Admin.TokenFile)
 	if err != nil {
 		return err
 	}
@@ -40,8 +42,12 @@ func (n *Node) startAdmin() error {
 	}
 	log := n.log.With("part", "admin")
 	n.admin, err = admin.New(admin.Config{
-		Token:      token.Value,
+		Token:      adminToken.Value,
 		ReadToken:  readToken.Value,
+		LocalToken: n.localToken(),
+		Tokens:     token.NewStore(n.stream),
+		Joining:    enroll.NewStore(n.stream).Joining,
+		Audit:      n.audit,
 		Others:     n.consoles,
 		Enroll:     n.enrolment(),
 		TLS:        tlsConfig,
@@ -95,6 +101,17 @@ func (n *Node) startAdmin() error {
 		return err
 	}})
 	return nil
+}
+
+// localToken implements admin.Config.LocalToken. A node also starts without it, as on a full disk.
+func (n *Node) localToken() func() string {
+	local, err := n.token(keys.LocalTokenFile, "")
+	if err != nil {
+		n.log.Warn("this node has no local token, which commands need while the shared tokens are off", "error", err,
+			"next_step", "fix the cause, and restart the node")
+		return nil
+	}
+	return local.Value
 }
 
 // token opens a token for the HTTP API. If file is "", it is in the data folder, and the first start

@@ -38,7 +38,7 @@ func TestSingleNodeHasNoArchivePeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := New(cfg, slog.New(slog.DiscardHandler), "")
+	n, err := New(cfg, slog.New(slog.DiscardHandler), nil, "")
 	if err == nil {
 		err = n.openStream()
 	}

@@ -47,7 +47,7 @@ func TestNewerFolder(t *testing.T) {
 		if _, err := cfg.CheckServe(); err != nil {
 			t.Fatal(err)
 		}
-		n, err := New(cfg, slog.New(slog.DiscardHandler), "")
+		n, err := New(cfg, slog.New(slog.DiscardHandler), nil, "")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,7 +16,7 @@ func TestRequestsAtStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := New(cfg, slog.New(slog.DiscardHandler), "")
+	n, err := New(cfg, slog.New(slog.DiscardHandler), nil, "")
 	if err != nil {
 		t.Fatal(err)
 	}

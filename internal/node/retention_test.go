@@ -25,7 +25,7 @@ func TestKeptBeforeProgress(t *testing.T) {
 		cfg, err := config.Load(config.Input{Flags: map[string]string{"data-dir": t.TempDir()}})
 		must(err)
 		cfg.Archive.URL = url
-		n, err := New(cfg, slog.New(slog.DiscardHandler), "")
+		n, err := New(cfg, slog.New(slog.DiscardHandler), nil, "")
 		must(err)
 		must(n.openStream())
 		_, err = n.stream.Lead(t.Context())

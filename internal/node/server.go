@@ -62,6 +62,7 @@ func (n *Node) startServer() error {
 		Compression:     n.cfg.Compression,
 		MaxConnections:  n.cfg.MaxConnections,
 		Log:             n.log.With("part", "server"),
+		Audit:           n.audit,
 		Unfit:           n.unfit,
 		Hooks:           n.hooks,
 		Globals:         n.variables,

@@ -28,6 +28,7 @@ import (
 type Config struct {
 	URL   string // http or https, host and port
 	Token string
+	Proof string // see ProofHeader
 	TLS   *tls.Config
 	// Transport replaces the default one, which uses the field TLS, and a new connection for each request.
 	Transport http.RoundTripper
@@ -118,6 +119,9 @@ func (c *Client) newRequest(ctx context.Context, k call) (*http.Request, error) 
 		return nil, err
 	}
 	Authorize(req, c.cfg.Token)
+	if c.cfg.Proof != "" {
+		req.Header.Set(ProofHeader, c.cfg.Proof)
+	}
 	if k.Method != http.MethodGet {
 		req.Header.Set("Content-Type", MediaJSON) // the API requires it, with or without a body
 	}

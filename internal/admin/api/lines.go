@@ -21,6 +21,12 @@ type Line interface {
 	outcome() (done bool, failure *Failure)
 }
 
+// FailureIn returns the failure in a line, or nil.
+func FailureIn(l Line) *Failure {
+	_, failure := l.outcome()
+	return failure
+}
+
 // VerifyLine is one line of the response of /api/v1/cluster/verify. It has the progress, or in the
 // last line the result or the error.
 type VerifyLine struct {

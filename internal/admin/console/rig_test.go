@@ -20,11 +20,13 @@ import (
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/replication/meter"
 	"kingbus/internal/replication/server"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/slot"
+	"kingbus/internal/settings/token"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
@@ -53,6 +55,7 @@ func newServerWith(t testing.TB, change func(cfg *admin.Config)) rig {
 		ReadToken: func() string { return readToken },
 		Now:       func() time.Time { return time.Unix(2000, 0) },
 		Status:    sample,
+		Tokens:    token.NewStore(noSettings{}),
 		Binlog:    noBinlog{},
 		Servers:   listed{},
 		Primary:   func() string { return "" },
@@ -234,3 +237,7 @@ func (noUsers) Table() *account.Table { return account.NewTable() }
 type noVariables struct{ admin.Variables }
 
 func (noVariables) Show() []variable.Shown { return nil }
+
+type noSettings struct{ meta.Keeper }
+
+func (noSettings) Settings() meta.Settings { return meta.Settings{} }

@@ -119,6 +119,19 @@ func (s *Store) Redeem(ctx context.Context, q Request, admit func() error) error
 	})
 }
 
+// Joining returns the node that has redeemed a token with a claim, or "". A node may need hours to copy the log,
+// so its claim counts for a day after the token's end.
+func (s *Store) Joining(claim string) (node string) {
+	hash := hashOf([]byte(claim))
+	for key, value := range s.settings.Settings().Values {
+		var r record
+		if idOf(key) != "" && meta.Decode(value, &r) == nil && r.Claim == hash && time.Since(r.Expires) < remembered {
+			return r.Node
+		}
+	}
+	return ""
+}
+
 // Listed describes a token without its secret.
 type Listed struct {
 	ID string `json:"id"`

@@ -50,6 +50,11 @@ func subjectOf(record string) (s subject, ok bool) {
 			name: "managed server", open: []string{"host", "port", "user", "priority"},
 			upkeep: []string{"name", "uuid", "unguarded"},
 		},
+		formats.TokenPrefix: {
+			name: "token", open: []string{"read_only", "expires"}, upkeep: []string{"name", "created", "created_by"},
+		},
+		formats.SharedTokensKey: {name: "shared tokens", plain: true},
+
 		"source-public-key": {name: "fingerprint of the source's public key", plain: true},
 		"server-key/":       {name: "public key of", open: []string{"present", "next"}},
 		"semi-sync":         {name: "role of kingbus in semi-sync", plain: true},

@@ -46,6 +46,9 @@ type Record struct {
 // SlotPrefix is the prefix of the keys of slots. The name of the slot follows it.
 const SlotPrefix = "slots/"
 
+// TokenPrefix is the prefix of the keys of named tokens. SharedTokensKey says which shared tokens are valid.
+const TokenPrefix, SharedTokensKey = "api-token/", "shared-tokens"
+
 // RewindFilePrefix is the prefix of the only settings with row values. The archive does not get them.
 const RewindFilePrefix = "rewind-file/"
 
@@ -101,6 +104,8 @@ func settings() []Record {
 		{Setting, NeedsKey, 8, nil, "when the source has got tablespaces or plugins that stop the replay of a backup"},
 		{Setting, "password/", 7, nil, "the present and the next password from a rotation, by user"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
+		{Setting, TokenPrefix, 8, nil, "a [named token](../tokens.md) with the SHA-256 of its secret, by name"},
+		{Setting, SharedTokensKey, 8, nil, "which shared tokens are valid: `on`, `read-only` or `off`"},
 		{Setting, "emergency", 7, nil, "an emergency without a majority, until kingbus protects the source again"},
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
 		{Setting, "shut-out", 8, nil, "the accounts of applications that each managed server lacks or has locked"},
@@ -253,8 +258,10 @@ func Check(kind Kind, name string) error {
 
 // Binding reports whether a setting only works if every node knows its key. An older leader would
 // purge the files of a slot. An older cluster cannot follow the server that a switchover promotes.
+// An older node would accept a shared token that is turned off.
 func (r Record) Binding() bool {
-	return r.Kind == Setting && slices.Contains([]string{SlotPrefix, "server/", "switch"}, r.Name)
+	return r.Kind == Setting &&
+		slices.Contains([]string{SlotPrefix, "server/", "switch", TokenPrefix, SharedTokensKey}, r.Name)
 }
 
 // FormatOf returns the data format that introduced a field. A nested field is not older than the

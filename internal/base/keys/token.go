@@ -21,6 +21,10 @@ const TokenFile = "admin-token"
 // ReadTokenFile is the name of the file with the read-only token for the HTTP API.
 const ReadTokenFile = "admin-read-token"
 
+// LocalTokenFile is the name of the file with the token that works only on its node's machine, also while the
+// shared tokens are turned off. It is always in the data directory.
+const LocalTokenFile = "local-token"
+
 // MySQLPasswordFile is the name of the file with the password of kingbus's account at the MySQL servers.
 // It is beside the token.
 const MySQLPasswordFile = "mysql.pw"

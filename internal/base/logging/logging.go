@@ -5,6 +5,8 @@
 //	clip     long values are cut, whatever their origin
 //	repeats  if many lines have the same message, the first are written and the rest summed up
 //	queue    lines wait in memory for the reader; if there are too many, they are dropped and counted
+//
+// The audit log has the same format. It has no level, sums up no repeats, and has its own queue.
 package logging
 
 import (
@@ -22,12 +24,23 @@ type Config struct {
 	Level slog.Leveler // slog.LevelInfo if nil
 	JSON  bool         // write one JSON object per line instead of key=value
 	Node  string       // name of the node, added to every line
+	Audit string       // AuditInLog, AuditOff or the path of a file; "" means AuditOff
+}
+
+func (cfg Config) format(out io.Writer) slog.Handler {
+	options := &slog.HandlerOptions{Level: cfg.Level, ReplaceAttr: replaceAttr(cfg.JSON)}
+	if cfg.JSON {
+		return slog.NewJSONHandler(out, options)
+	}
+	return slog.NewTextHandler(out, options)
 }
 
 // Log is the log of a node. Writing to it never blocks, whatever Config.Out does.
 type Log struct {
 	// Logger writes lines to the log.
 	*slog.Logger
+	// Audit is nil if the audit log is off.
+	Audit   *Audit
 	queue   *queue
 	repeats *repeats
 }
@@ -35,16 +48,15 @@ type Log struct {
 // New opens a log. If Close is not called before the process ends, the last lines may be missing.
 func New(cfg Config) *Log {
 	l := &Log{repeats: newRepeats()}
+	cfg.Out = &sharedWriter{out: cfg.Out}
 	l.queue = newQueue(cfg.Out, func(lines uint64) {
 		l.Warn("log lines were dropped, because the reader of the log is too slow", "lines", lines)
 	})
-	options := &slog.HandlerOptions{Level: cfg.Level, ReplaceAttr: replaceAttr(cfg.JSON)}
-	var format slog.Handler = slog.NewTextHandler(l.queue, options)
-	if cfg.JSON {
-		format = slog.NewJSONHandler(l.queue, options)
-	}
-	l.Logger = slog.New(&handler{format, l.repeats}).With("node", cfg.Node)
+	l.Logger = slog.New(&handler{cfg.format(l.queue), l.repeats}).With("node", cfg.Node)
 	go l.queue.run()
+	if cfg.Audit != "" && cfg.Audit != AuditOff {
+		l.openAudit(cfg)
+	}
 	return l
 }
 
@@ -53,8 +65,13 @@ func (l *Log) Write(p []byte) (int, error) { return l.queue.Write(p) }
 
 // Close writes the queued lines, but gives up after the timeout. Later lines are dropped.
 func (l *Log) Close(timeout time.Duration) {
+	end := time.Now().Add(timeout)
+	if l.Audit != nil {
+		l.Audit.endPeriod()
+		l.Audit.queue.close(timeout / 2)
+	}
 	l.repeats.flush()
-	l.queue.close(timeout)
+	l.queue.close(time.Until(end))
 }
 
 // Complete returns a logger that writes every line. Use it for events that must not be summed up,

@@ -1,8 +1,10 @@
 package logging
 
 import (
+	"bytes"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/base/notify"
@@ -18,11 +20,12 @@ const (
 // queue passes lines to a writer that may block.
 type queue struct {
 	out     io.Writer
-	dropped func(lines uint64) // called with their number when there is room again; may write to the queue
+	dropped func(lines uint64) // run calls it with their number; it may write to the queue
+	allLost atomic.Uint64
 
 	mu      sync.Mutex
 	waiting []byte
-	lost    uint64 // lines that were dropped because the queue was full
+	lost    uint64 // lines that were dropped or not written, since the last call of dropped
 	closed  bool
 	wake    notify.Signal // has a token while there is something to write
 	done    chan struct{} // closed when run has returned
@@ -40,6 +43,7 @@ func (q *queue) Write(line []byte) (int, error) {
 	cut := line[:min(n, maxLine)]
 	if q.closed || len(q.waiting)+len(cut)+1 > maxQueued {
 		q.lost++
+		q.allLost.Add(1)
 		return n, nil
 	}
 	q.waiting = append(q.waiting, cut...)
@@ -59,18 +63,21 @@ func (q *queue) run() {
 		writing, q.waiting = q.waiting, writing[:0]
 		closed := q.closed
 		q.mu.Unlock()
-		_, _ = q.out.Write(writing) // an error cannot be reported anywhere
+		n, err := q.out.Write(writing)
+		failed := uint64(bytes.Count(writing[n:], []byte{'\n'}))
+		q.allLost.Add(failed)
 		q.mu.Lock()
-		lost := q.lost
-		if !closed {
-			q.lost = 0
+		q.lost += failed
+		var lost uint64
+		if err == nil { // otherwise, the report would be lost, too
+			lost, q.lost = q.lost, 0
 		}
 		q.mu.Unlock()
-		switch {
-		case closed:
-			return
-		case lost > 0:
+		if lost > 0 {
 			q.dropped(lost)
+		}
+		if closed {
+			return
 		}
 	}
 }

@@ -44,6 +44,7 @@ type Statement struct {
 	Params          int      // number of placeholders (?)
 	UserVariables   []string // names of the @variables that it reads, in lower case
 	SystemVariables []string // names of the @@variables that it reads, in lower case
+	RowTables       []string // tables whose rows it reads, each as DATABASE.TABLE
 	Limits          []string // limits that the client has set for it, each as name=number; only for MariaDB
 }
 
@@ -86,7 +87,9 @@ func Parse(text string, d lexer.Dialect) (Statement, error) {
 	if r.Err != nil {
 		return Statement{}, r.Err
 	}
-	for _, names := range []*[]string{&r.read.Schemas, &r.read.UserVariables, &r.read.SystemVariables} {
+	for _, names := range []*[]string{
+		&r.read.Schemas, &r.read.RowTables, &r.read.UserVariables, &r.read.SystemVariables,
+	} {
 		*names = distinct(*names)
 	}
 	return r.read, nil

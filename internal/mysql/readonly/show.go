@@ -113,6 +113,7 @@ func (r *reader) reads(t table) {
 	default:
 		r.checkPrivate(t)
 		r.uses(t.schema, true)
+		r.read.RowTables = append(r.read.RowTables, r.schema(t.schema)+"."+t.name)
 	}
 }
 

@@ -65,6 +65,8 @@ type AcceptorConfig struct {
 	Open func(nc net.Conn, s *Session) error
 	// LoggedIn, if set, is called for each successful login, before the client is told.
 	LoggedIn func(nc net.Conn)
+	// Refused, if set, is called for each login that has named a user, and has failed for any reason.
+	Refused func(nc net.Conn, s *Session, err error)
 	// Failed, if set, is called for each login with wrong credentials, before the client is told.
 	// It may wait until ctx is done, to slow down guessing.
 	Failed      func(ctx context.Context, nc net.Conn)
@@ -227,6 +229,9 @@ func (a *Acceptor) login(ctx context.Context, c *Conn, id uint32) (*Session, err
 // connection itself has failed.
 func (a *Acceptor) conclude(ctx context.Context, s *Session, err error) error {
 	var refusal *Error
+	if a.cfg.Refused != nil && err != nil && s.User != "" {
+		a.cfg.Refused(s.raw, s, err)
+	}
 	if a.cfg.Failed != nil && (s.asked || IsCode(err, ErAccessDenied)) {
 		a.cfg.Failed(ctx, s.raw)
 	}

@@ -57,6 +57,7 @@ func (c *session) decideThere(text string, st sql.Statement, own error) decision
 	err := unreadable
 	if err == nil {
 		err = c.reads.Allow(read)
+		c.auditRead(read, err)
 	}
 	_, flush := st.(*sql.Flush)
 	off := !c.reads.Enabled()

@@ -29,6 +29,9 @@ func (c *session) forward(ctx context.Context, read readonly.Statement) error {
 
 // forwarded ends a statement that was sent to the read server.
 func (c *session) forwarded(r readproxy.Result, err error) error {
+	if err != nil || r.Refusal != nil || r.Failed {
+		c.trail.reads.Count("failed", 1)
+	}
 	if err != nil {
 		return err
 	}
@@ -119,6 +122,7 @@ func (c *session) runThere(ctx context.Context, cmd byte, st *readproxy.Prepared
 	if cmd == wire.ComStmtExecute {
 		c.server.count.queries.Add(1)
 		c.setState("Execute", clip(st.Text, 1024))
+		c.auditRead(st.Statement, nil)
 	}
 	return c.forwarded(c.reads.Statement(ctx, cmd, st, payload))
 }

@@ -101,7 +101,7 @@ func (c *session) runStatement(
 	case d.forward:
 		return c.forward(ctx, d.read)
 	case d.err == nil:
-		return c.runHere(ctx, st, begin)
+		return c.runAudited(ctx, st, begin)
 	case d.read.Kind == readonly.Lock:
 		c.reads.EndTransaction(ctx)
 	}

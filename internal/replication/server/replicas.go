@@ -163,7 +163,7 @@ func (c *session) dump(ctx context.Context, client dump.Client, req dump.Request
 	c.server.count.dumps.Add(1)
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	d := c.server.dumps.New(client, req)
+	d := c.server.dumps.New(c.audited(client, req), req)
 	command := "Binlog Dump"
 	if req.GTID {
 		command = "Binlog Dump GTID"

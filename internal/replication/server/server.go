@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/budget"
+	"kingbus/internal/base/logging"
 	"kingbus/internal/base/loginlimit"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/hook"
@@ -112,6 +113,9 @@ type Config struct {
 	// Variables returns further system variables. Status returns further status variables.
 	Variables []sql.Variable
 	Status    func() []sql.Variable
+
+	// Audit may be nil.
+	Audit *logging.Audit
 
 	Log *slog.Logger     // no logs if nil
 	Now func() time.Time // time.Now if nil
@@ -273,6 +277,7 @@ func New(cfg Config) (*Server, error) {
 		Open:             func(nc net.Conn, ws *wire.Session) error { return s.open(nc.(*clientConn), ws) },
 		LoggedIn:         func(nc net.Conn) { nc.(*clientConn).login.LoggedIn() },
 		Failed:           func(ctx context.Context, nc net.Conn) { nc.(*clientConn).login.Failed(ctx) },
+		Refused:          s.auditRefusal,
 		ReadBuffer:       commandBuffer,
 		WriteBuffer:      dump.IdleBuffer,
 	})

@@ -48,6 +48,7 @@ type session struct {
 	limits     []string        // of the running statement: see splitLimits
 	failed     bool            // the statement was answered with an error
 	reads      *readproxy.Session
+	trail      trail
 
 	// wasForwarded means that the read server has executed the last statement, so it also answers
 	// SHOW WARNINGS.
@@ -100,6 +101,7 @@ func (s *Server) open(pc *clientConn, ws *wire.Session) error {
 
 // run answers commands until the client disconnects or violates the protocol, or until ctx is done.
 func (c *session) run(ctx context.Context) {
+	defer c.auditSession()()
 	defer c.statements.forget()
 	defer c.sql.Reset()
 	defer c.reads.Close()
@@ -349,6 +351,7 @@ func (c *session) guarded(payload []byte, run func() error) (again bool, err err
 // binlogDump answers COM_BINLOG_DUMP and COM_BINLOG_DUMP_GTID. The connection always ends with the
 // dump.
 func (c *session) binlogDump(ctx context.Context, cmd byte, payload []byte) (again bool, err error) {
+	defer c.auditDump()()
 	tables, err := c.mayReplicate(ctx)
 	if err != nil {
 		return true, c.answer(err)
@@ -376,7 +379,7 @@ func (c *session) answer(err error) error {
 	if err == nil {
 		return c.ws.WriteOK(wire.OK{Status: c.flags()})
 	}
-	c.failed = true
+	c.failed, c.trail.refusal = true, asWireError(err)
 	c.over = c.over || overBudget(err) != nil
 	return c.ws.WriteError(asWireError(err))
 }

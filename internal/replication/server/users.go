@@ -104,6 +104,12 @@ func (c *session) beginChange(ctx context.Context) (context.Context, context.Can
 // actor names the account in events.
 func (c *session) actor() string { return "account " + c.ws.User + "@" + c.ws.AccountHost }
 
+var errUncertain = wire.Errorf(
+	wire.ErUnknown,
+	"kingbus: no node could make the change in time: a majority of the nodes must be up and connected (see "+
+		"`kingbus status`). It may still be applied: check, and repeat the statement if it was not",
+)
+
 // changed returns the error that the client gets for a change that failed.
 func (c *session) changed(err error) error {
 	var w *wire.Error
@@ -114,11 +120,7 @@ func (c *session) changed(err error) error {
 		errors.Is(err, context.DeadlineExceeded),
 		errors.Is(err, context.Canceled):
 		c.log.Warn("the cluster could not carry out a statement", "error", err)
-		return wire.Errorf(
-			wire.ErUnknown,
-			"kingbus: no node could make the change in time: a majority of the nodes must be up and connected (see "+
-				"`kingbus status`). It may still be applied: check, and repeat the statement if it was not",
-		)
+		return errUncertain
 	}
 	return err
 }

@@ -50,6 +50,7 @@ type Config struct {
 
 	LogFormat       string // "text" or "json"
 	LogLevel        slog.Level
+	AuditLog        string        // see logging.Config.Audit
 	SlowCommit      time.Duration // 0 disables the log of slow commits
 	ShutdownTimeout time.Duration
 	DrainTimeout    time.Duration

@@ -125,6 +125,7 @@ var samples = map[string]string{
 	"archive-retain-yearly":           "7",
 	"backup-overdue":                  "8d",
 	"log-format":                      "json",
+	"audit-log":                       "/var/log/audit.log",
 	"log-level":                       "warn",
 	"drain-timeout":                   "2s",
 	"shutdown-timeout":                "3s",

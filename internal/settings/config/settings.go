@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/base/budget"
 	"kingbus/internal/base/input"
+	"kingbus/internal/base/logging"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/variable"
 )
@@ -437,6 +438,12 @@ func processSettings() []Setting {
 			Key: "log-level", Value: "LEVEL", Default: "info",
 			Help: "debug, info, warn or error",
 			set:  func(c *Config, text string) (err error) { c.LogLevel, err = parseLevel(text); return err },
+		},
+		{
+			Key: "audit-log", Value: "WHERE", Default: logging.AuditInLog,
+			Help: "where logins, changes and reads of rows are recorded: log (the node's log), off, or the " +
+				"absolute path of a file",
+			set: setAuditLog,
 		},
 		{
 			Key: "slow-commit", Value: "DURATION", Default: "1s",

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"path/filepath"
 	"strconv"
 	"strings"
 
 	"kingbus/internal/base/input"
+	"kingbus/internal/base/logging"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -124,5 +126,17 @@ func passwordCommand(c *Config, text string) error {
 			"write them into a script, and give its path")
 	}
 	c.Source.PasswordCommand = strings.TrimSpace(text)
+	return nil
+}
+
+func setAuditLog(c *Config, text string) error {
+	switch word := input.Word(text); {
+	case word == logging.AuditInLog, word == logging.AuditOff:
+		c.AuditLog = word
+	case filepath.IsAbs(text):
+		c.AuditLog = text
+	default:
+		return fmt.Errorf("%q is not log, off or an absolute path", text)
+	}
 	return nil
 }

@@ -52,6 +52,10 @@ func clusterChanges() []Change {
 		{Command: "slot create a --user cdc --server-id 7 --from $FILE --max-size 1GiB --max-age 1h", Needs: 3},
 		{Command: "slot create b --user replica", Needs: 3},
 		{Command: "slot drop a", Needs: 3, Refusal: "no such slot"},
+		{Command: "token create ann", Needs: 8},
+		{Command: "token create metrics --read-only --valid-for 1h", Needs: 8},
+		{Command: "token revoke metrics", Needs: 8, Refusal: "no token with this name"},
+		{Command: "token shared on"},
 		{Command: "finding accept binlog_filter", Needs: never, Refusal: "no finding"},
 		{Command: "finding revoke binlog_filter", Needs: never, Refusal: "no such finding"},
 
