@@ -26,3 +26,6 @@ mysql-listen: 127.0.0.1:3307
 # An archive of the binlog: see /usr/share/doc/kingbus/docs/archive.md.
 #archive: s3://BUCKET/PREFIX?region=NAME
 #archive-identity-file: /etc/kingbus/archive.key   # the same on all nodes; from `kingbus archive key`
+
+# Encrypt the data directory, with a key from `kingbus archive key`: see docs/encryption.md.
+#data-key-file: /mnt/keys/kingbus.key

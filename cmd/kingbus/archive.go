@@ -44,6 +44,7 @@ func archiveKeyCommand(p process) *cobra.Command {
 		Short: "Create a key to encrypt the archive",
 		Long: `Create a private key for --archive-identity-file, and print it. The comment above it has the
 public key, for --archive-recipient. It is a key of age: 'age-keygen' creates the same.
+Such a key also serves as --data-key-file.
 
 Keep a copy outside of the nodes. Without the key, nobody can read the archive.`,
 		Example: "  (umask 077; kingbus archive key > archive.key)",

@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/storage/stream"
 )
@@ -41,6 +42,7 @@ node.`,
 		"name of the binlog file; \"current\" is the newest one, up to the last committed transaction")
 	to := cmd.Flags().String("out", "", "file to write, which must not exist; \"-\" is the standard output")
 	dir := cmd.Flags().String("data-dir", "", "data directory of a stopped node")
+	dataKeyFlags(cmd)
 	out, ask := jsonFlag(cmd, p), askFlags(cmd, p)
 	p.completeFlag(cmd, "file", names(binlogNames).complete(ask))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -48,9 +50,13 @@ node.`,
 			return usageError("both --file NAME and --out F are needed; `kingbus binlog list` shows the files")
 		}
 		name := input.FileName(*file)
-		return withCode(exitFailed, saveBinlog(out, *to, func(w io.Writer, shown *progress) error {
+		return folderFailure(saveBinlog(out, *to, func(w io.Writer, shown *progress) error {
 			if *dir != "" {
-				return exportFolder(cmd.Context(), *dir, name, w, shown)
+				key, err := keyToOpen(cmd, p, *dir)
+				if err != nil {
+					return err
+				}
+				return exportFolder(cmd.Context(), *dir, key, name, w, shown)
 			}
 			c, err := ask()
 			if err != nil {
@@ -129,7 +135,9 @@ func (c *client) export(ctx context.Context, file string, w io.Writer, shown *pr
 
 // exportFolder exports a file from the data folder of a stopped node. It holds the lock of the
 // folder meanwhile.
-func exportFolder(ctx context.Context, dir, file string, w io.Writer, shown *progress) error {
+func exportFolder(
+	ctx context.Context, dir string, key datakey.Identities, file string, w io.Writer, shown *progress,
+) error {
 	if _, err := os.Stat(filepath.Join(dir, "node")); err != nil {
 		return fmt.Errorf("%s is not a data directory of kingbus", dir)
 	}
@@ -138,7 +146,9 @@ func exportFolder(ctx context.Context, dir, file string, w io.Writer, shown *pro
 	alone := cluster.Peering{Dial: func(context.Context, string, string) (net.Conn, error) {
 		return nil, errors.New("the directory is open for reading only")
 	}}
-	s, err := stream.Open(stream.Config{Dir: dir, Cluster: cluster.Config{Peering: alone}})
+	s, err := stream.Open(stream.Config{
+		Dir: dir, Cluster: cluster.Config{Peering: alone, DataKey: key, KeepKeys: true},
+	})
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("a running node uses the data directory %s: omit --data-dir to fetch the file from the node",
 			dir)

@@ -144,6 +144,9 @@ func (in *initializer) install(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if in.encrypts() { // `server prepare` stores a password in the cluster
+		delete(bundle.Files, "reads-password-file")
+	}
 	bundle.RetainSize = cfg.Variables.Retention.Bytes
 	in.warn(bundle.Warnings(free)...)
 	in.warn(in.machine.ArchiveWarnings(cfg.Archive.URL)...)
@@ -269,6 +272,9 @@ func (in *initializer) next(cfg *config.Config) []nextStep {
 			in.command("node token") + " | ssh MACHINE " + joinLine(net.JoinHostPort(host, port)),
 		},
 		{"Then prepare the MySQL servers, the source first", in.command("server prepare HOST…")},
+	}
+	if cfg.DataKey.Given() {
+		steps[0].Purpose += ", with the machine's --data-key-file or --data-key-command"
 	}
 	if key := cfg.Archive.IdentityFile; key != "" {
 		steps = append(steps, nextStep{

@@ -42,7 +42,10 @@ type setup struct {
 }
 
 // localSettings are the flags of init and join that become settings of this node only.
-var localSettings = []string{"node-name", "data-dir", "mysql-listen", "admin-listen", "peer-listen", "primary-listen"}
+var localSettings = []string{
+	"node-name", "data-dir", "mysql-listen", "admin-listen", "peer-listen", "primary-listen",
+	"data-key-file", "data-key-command",
+}
 
 // defaultAdminPort is the port of the HTTP API.
 const defaultAdminPort = 8307
@@ -57,6 +60,7 @@ func newSetup(cmd *cobra.Command, p process) *setup {
 		"load balancer")
 	f.String("node-name", "", "`NAME` of this node in the cluster (default: the host name up to the first dot)")
 	f.String("data-dir", "", "empty `DIR` for the binlog (default: /var/lib/kingbus)")
+	dataKeyFlags(cmd)
 	f.String("mysql-listen", "0.0.0.0:3307", "`ADDR` for replicas and CDC clients")
 	f.String("admin-listen", fmt.Sprint("0.0.0.0:", defaultAdminPort), "`ADDR` of the HTTP API")
 	f.String("peer-listen", "0.0.0.0:8407", "`ADDR` for the other nodes")
@@ -157,6 +161,9 @@ func (s *setup) local() (enroll.Local, error) {
 	cfg, err := config.Load(config.Input{Flags: settings})
 	if err != nil {
 		return enroll.Local{}, withCode(exitUsage, err)
+	}
+	if err := s.checkDataKey(cfg.DataKey, settings); err != nil {
+		return enroll.Local{}, err
 	}
 	_, port, _ := net.SplitHostPort(cfg.Peers.Listen) // Load has checked it
 	settings["peer-advertise"] = net.JoinHostPort(host, port)

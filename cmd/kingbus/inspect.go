@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/segment"
 	"kingbus/internal/raftlog/vfs"
@@ -28,7 +29,8 @@ func inspectCommand(p process) *cobra.Command {
 records, of checkpoints and index files, and of the binlog events.
 
 It only reads. The directory may be in use, or corrupted; it need not be complete. The
-exit code is 4 if there is corruption.`,
+exit code is 4 if there is corruption. An encrypted directory needs its key, from a flag or
+from the settings of the node.`,
 		Example: `  kingbus inspect /var/lib/kingbus
   kingbus inspect --entries /var/lib/kingbus | less
   kingbus inspect --json /var/lib/kingbus`,
@@ -36,8 +38,14 @@ exit code is 4 if there is corruption.`,
 	}
 	entries := cmd.Flags().Bool("entries", false, "print a line for every entry of the log")
 	asJSON := cmd.Flags().Bool("json", false, "print what was found as JSON, without the entries")
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		in := inspection{out: p.stdout, dir: filepath.Clean(args[0]), entries: *entries}
+	dataKeyFlags(cmd)
+	cmd.Flags().String("config", "", "YAML `FILE` with the settings of the node, for the key")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		key, err := keyToOpen(cmd, p, args[0])
+		if err != nil {
+			return err
+		}
+		in := inspection{out: p.stdout, dir: filepath.Clean(args[0]), key: key, entries: *entries}
 		if *asJSON {
 			in.out, in.entries = io.Discard, false
 		}
@@ -45,7 +53,7 @@ exit code is 4 if there is corruption.`,
 			in.shown = newProgress(p.stderr, "")
 		}
 		if err := in.run(vfs.OS{}); err != nil {
-			return withCode(exitFailed, fmt.Errorf("inspect: %w", err))
+			return folderFailure(fmt.Errorf("inspect: %w", err))
 		}
 		if *asJSON {
 			if err := writeJSON(p.stdout, in.report()); err != nil {
@@ -67,6 +75,7 @@ exit code is 4 if there is corruption.`,
 type inspection struct {
 	out     io.Writer
 	dir     string
+	key     datakey.Identities
 	entries bool
 	damage  []string
 	folder  folder.Content
@@ -103,7 +112,7 @@ func (in *inspection) printf(format string, args ...any) {
 
 func (in *inspection) run(fsys vfs.FS) error {
 	var err error
-	if in.folder, err = folder.Inspect(fsys, in.dir); err != nil {
+	if in.folder, err = folder.Inspect(fsys, in.dir, in.key); err != nil {
 		return err
 	}
 	f := in.folder
@@ -111,6 +120,9 @@ func (in *inspection) run(fsys vfs.FS) error {
 		in.damaged("%v", p)
 	}
 	in.printf("directory     %s, directory format %d", in.dir, f.Format)
+	if f.Keys != nil {
+		in.printf("encrypted     for %s", printable(strings.Join(f.Keys.PublicKeys(), ", ")))
+	}
 	if f.Cluster == 0 {
 		in.printf("node          no cluster yet, raft id %d", f.Raft)
 	} else {
@@ -194,7 +206,7 @@ func (in *inspection) log(fsys vfs.FS) error {
 		in.size = logSize(fsys, in.folder.LogDir)
 		defer in.shown.end()
 	}
-	err := segment.Inspect(fsys, in.folder.LogDir, in.found)
+	err := segment.InspectFrom(fsys, in.folder.LogDir, in.folder.Keys, 0, in.found)
 	if errors.Is(err, fs.ErrNotExist) {
 		in.damaged("%s: %v", in.folder.LogDir, err)
 		return nil

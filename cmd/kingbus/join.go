@@ -136,6 +136,10 @@ func (j *joiner) install(ctx context.Context) error {
 	if err != nil {
 		return again(err)
 	}
+	if bundle.Encrypted && !j.encrypts() {
+		return usageError("the cluster encrypts its data, so this node needs a key: add --data-key-file or " +
+			"--data-key-command. The token stays valid for this machine")
+	}
 	j.warn(bundle.Warnings(free)...)
 	j.warn(j.machine.ArchiveWarnings(bundle.Settings["archive"])...)
 	return again(j.machine.Install(bundle, local, time.Now()))

@@ -258,7 +258,7 @@ func TestWatched(t *testing.T) {
 	dir, files := makeFolder(t)
 	var b, out bytes.Buffer
 	shown := &progress{out: &b, live: true}
-	if err := exportFolder(t.Context(), dir, currentFile, &out, shown); err != nil ||
+	if err := exportFolder(t.Context(), dir, nil, currentFile, &out, shown); err != nil ||
 		out.Len() != len(files["binlog.000002"]) {
 		t.Errorf("%d bytes, %v", out.Len(), err)
 	}

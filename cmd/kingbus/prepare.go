@@ -20,6 +20,7 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/password"
 )
 
 // managingUser is the default name of kingbus's account at the MySQL servers.
@@ -37,8 +38,13 @@ type preparation struct {
 	// newPassword means that opts.PasswordFile does not exist yet, or is outdated.
 	newPassword bool
 	peerSecret  config.Secret
-	plan        *prepare.Plan
-	dialer      dialer.Dialer
+	// encrypted means that the settings on this machine have a data key. storePassword stores the passwords in
+	// created, which no file gets.
+	encrypted     bool
+	created       []prepare.Login
+	storePassword func(context.Context, password.RotationStage) error
+	plan          *prepare.Plan
+	dialer        dialer.Dialer
 }
 
 func serverPrepareCommand(p process) *cobra.Command {
@@ -147,6 +153,10 @@ func (r *preparation) setUp(ctx context.Context, ask func() (*client, error), ar
 			return err
 		}
 	}
+	if r.encrypted && (r.newPassword && !ownFile || r.opts.Reads.User != "" && r.opts.Reads.Password == "") {
+		return errors.New("the settings have a data key, so the cluster must store the passwords: start the node " +
+			"with that key, and use the admin token")
+	}
 	password, err := readSecret(r.p, r.passwordFile)
 	for i := range r.opts.Servers {
 		r.opts.Servers[i].Password = password
@@ -169,12 +179,13 @@ func (r *preparation) useSettings(cfg *config.Config) error {
 	r.opts.PasswordFile = cmp.Or(r.opts.PasswordFile, besideToken(cfg, keys.MySQLPasswordFile))
 	r.opts.Plaintext, r.opts.Pinned = cfg.Source.TLS == wire.TLSDisabled, cfg.Source.TLS == wire.TLSPinned
 	r.opts.LinkUser = cfg.Source.User
+	r.encrypted = cfg.DataKey.Given()
 	r.peerSecret, _ = cfg.ReadPeerSecret() // a user who may not read it gets a random password
 	if cfg.Reads.User == "" {
 		return nil
 	}
 	password, err := cfg.ReadReadsPassword()
-	if err == nil && password.IsZero() {
+	if err == nil && password.IsZero() && !r.encrypted {
 		err = errors.New("the settings have reads-user, but no reads-password-file")
 	}
 	r.opts.Reads = prepare.Login{User: cfg.Reads.User, Password: password.Reveal()}
@@ -198,7 +209,10 @@ func (r *preparation) readAccountPassword() (err error) {
 }
 
 // saveAccountPassword stores a new password before any server or output has it.
-func (r *preparation) saveAccountPassword() error {
+func (r *preparation) saveAccountPassword(ctx context.Context) error {
+	if err := r.storeCreated(ctx); err != nil {
+		return err
+	}
 	if !r.newPassword {
 		return nil
 	}
@@ -214,7 +228,7 @@ func (r *preparation) run(ctx context.Context) (err error) {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	if r.dry {
-		if err := r.saveAccountPassword(); err != nil {
+		if err := r.saveAccountPassword(ctx); err != nil {
 			return err
 		}
 		r.plan.Reveal()
@@ -243,7 +257,7 @@ func (r *preparation) apply(ctx context.Context) error {
 			return errors.New("nothing was changed")
 		}
 	}
-	if err := r.saveAccountPassword(); err != nil {
+	if err := r.saveAccountPassword(ctx); err != nil {
 		return err
 	}
 	// A step undoes its half-done work after the first signal. The reader of the output may have ended by then.

@@ -20,6 +20,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/recovery"
 	"kingbus/internal/settings/config"
@@ -66,6 +67,7 @@ The new cluster then has no managed servers, and follows no source until you sta
 	}
 	load := settingFlags(cmd, p, "data-dir", "node-name", "peer-listen", "peer-advertise", "archive-identity-file")
 	cmd.Flags().Lookup("data-dir").Usage = "data directory of the stopped node, or an empty one for --from-archive"
+	dataKeyFlags(cmd)
 	yes := cmd.Flags().Bool(recoverFlag, false, "do not ask for confirmation; for scripts")
 	asJSON := cmd.Flags().Bool("json", false, "print the plan, and whether it was done, as JSON, "+
 		"and the next steps on standard error; never ask for confirmation")
@@ -89,10 +91,16 @@ The new cluster then has no managed servers, and follows no source until you sta
 			if err := checkOwner(cfg.DataDir); err != nil {
 				return withCode(exitFailed, err)
 			}
+			if r.key, err = keyToCreate(cmd, p, cfg.DataDir); err != nil {
+				return err
+			}
 			cfg.Archive.URL = *url
 			return withCode(exitFailed, r.fromArchive(cmd.Context(), cfg.Archive))
 		}
-		return withCode(exitFailed, r.fromFolder(cmd.Context(), cfg))
+		if r.key, err = keyToOpen(cmd, p, cfg.DataDir); err != nil {
+			return err
+		}
+		return folderFailure(r.fromFolder(cmd.Context(), cfg))
 	}
 	return cmd
 }
@@ -114,7 +122,7 @@ func (r *recoverer) fromFolder(ctx context.Context, cfg *config.Config) error {
 	// The plan says everything that would be logged.
 	fmt.Fprintln(r.p.stderr, "Reading the whole log. This can take some minutes.")
 	done, err := stream.Recover(stream.Config{
-		Dir: cfg.DataDir, Cluster: cluster.Config{Peering: peering},
+		Dir: cfg.DataDir, Cluster: cluster.Config{Peering: peering, DataKey: r.key},
 	}, func(plan stream.RecoverPlan) bool {
 		r.archive = recovery.Compare(ctx, cfg.Archive.URL, plan)
 		return r.confirm(plan)
@@ -160,6 +168,7 @@ func checkOwner(path string) error {
 type recoverer struct {
 	p         process
 	dir       string
+	key       datakey.Identities
 	confirmed bool // confirmed by the flag
 	asJSON    bool // standard output is only for the report
 	discard   bool // later files in the archive may be replaced

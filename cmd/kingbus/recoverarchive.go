@@ -42,7 +42,7 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	defer shown.end()
 	job := recovery.Recovery{
 		Archive: from, Dir: r.dir, Progress: func(done, all uint64) { shown.show("loading the binlog", done, all) },
-		Unlogged: r.lost.unlogged, SourceLost: r.lost.host != "", TakeOver: r.lost.takeOver,
+		Unlogged: r.lost.unlogged, SourceLost: r.lost.host != "", TakeOver: r.lost.takeOver, DataKey: r.key,
 		Waiting: func(left time.Duration) {
 			fmt.Fprintf(r.p.stderr, "\nWatching the archive for %s, to be sure that the former cluster has stopped. "+
 				"--%s skips that.\n", left.Round(time.Second), takeOverFlag)

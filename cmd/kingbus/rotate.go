@@ -105,5 +105,9 @@ func (r *preparation) useRotated(ctx context.Context, c *client, ownFile bool) e
 	if now := all.Rotated[own.User].Current; now != "" && now != own.Password && (!ownFile || r.newPassword) {
 		own.Password, r.newPassword = now, true
 	}
+	if all.Encrypted {
+		r.storePassword = c.cluster().AdvanceRotation
+		r.keepInCluster(all, ownFile)
+	}
 	return err
 }

@@ -97,6 +97,7 @@ func writeStatus(out io.Writer, st api.Status) error {
 	row("", "")
 	printBinlog(row, st)
 	row("disk", "%s", diskText(st.Disk))
+	printEncryption(row, st.Encryption)
 	if st.Archive != nil {
 		printArchiveStatus(row, st)
 	}

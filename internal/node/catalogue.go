@@ -20,7 +20,7 @@ func (n *Node) openCatalogue() {
 	}
 	archived, err := catalogue.OpenArchive(catalogue.Config{
 		Stream: n.stream, Archive: n.archive, Dir: cache, Reserve: n.cfg.DiskReserve,
-		Log: n.log.With("part", "archive"),
+		Log: n.log.With("part", "archive"), Encrypt: n.cfg.DataKey.Given(),
 	})
 	if err != nil {
 		n.log.Error("replicas get nothing from the archive", "error", err, "next_step", "restart the node")

@@ -34,7 +34,7 @@ func (n *Node) inspect(ctx context.Context) (servers check.Servers, err error) {
 		n.inspectDonors(ctx, &servers)
 		servers.Applications = n.applications.inspect(ctx)
 		if d := servers.Definitions; d == nil || !d.Visible {
-			servers.Definitions = n.inspectDefinitions(ctx)
+			servers.Definitions = n.inspectDefinitions(ctx, &servers.EncryptedTables)
 		}
 		servers.Grants = n.inspectGrants(ctx)
 		n.awaitPorts(ctx)
@@ -62,12 +62,14 @@ func (n *Node) inspectLink(ctx context.Context, f *following, src check.Server) 
 }
 
 // inspectDefinitions asks the accounts that an undo would use, until one sees the definitions of tables.
-func (n *Node) inspectDefinitions(ctx context.Context) (found *check.Definitions) {
+// It sets encrypted if one of them sees an encrypted table.
+func (n *Node) inspectDefinitions(ctx context.Context, encrypted *bool) (found *check.Definitions) {
 	ctx, cancel := context.WithTimeout(ctx, check.InspectTime)
 	defer cancel()
 	err := n.onAccounts(ctx, func(c mysqlctl.Conn) error {
 		s, err := instance.Read(ctx, c, instance.Settings|instance.Privileges)
 		found = check.DefinitionsOf(s)
+		*encrypted = *encrypted || err == nil && instance.ShowsEncryptedTable(ctx, c)
 		if err == nil && (found == nil || !found.Visible) {
 			return schema.ErrNotFound
 		}
@@ -103,7 +105,14 @@ func (n *Node) inspectServers(ctx context.Context, f *following) (servers check.
 // inspectUnmanaged asks a source that is not managed, with the account for replication.
 func (n *Node) inspectUnmanaged(ctx context.Context, f *following) (check.Servers, error) {
 	src := check.Target{Server: check.Server{Name: f.source.Addr(), Address: f.source.Addr()}, More: instance.Password}
-	src.On = func(ctx context.Context, do func(mysqlctl.Conn) error) error { return n.onSource(ctx, f, do) }
+	encrypted := false
+	src.On = func(ctx context.Context, do func(mysqlctl.Conn) error) error {
+		return n.onSource(ctx, f, func(c mysqlctl.Conn) error {
+			err := do(c)
+			encrypted = err == nil && instance.ShowsEncryptedTable(ctx, c)
+			return err
+		})
+	}
 	managed, err := n.roster.Servers()
 	dial := mysqlctl.Network(nil).Through(&n.dialer)
 	var replicas []check.Target
@@ -114,7 +123,9 @@ func (n *Node) inspectUnmanaged(ctx context.Context, f *following) (check.Server
 	}
 	like := health.Case{Pinned: host{n}.Link().Pinned, Accepted: n.roster.Accepted(), Following: true}
 	like.Nodes = fleet.NodeAddresses(n.replicaNodes(""), f.source.Host)
-	return check.Inspect(ctx, src, replicas, like), err
+	servers := check.Inspect(ctx, src, replicas, like)
+	servers.EncryptedTables = encrypted
+	return servers, err
 }
 
 // onSource calls do with a connection that has the login of the link to the source.

@@ -16,15 +16,28 @@ import (
 )
 
 const (
-	// passwordTime limits how long the program of --source-password-command may run.
+	// passwordTime limits how long a program that prints a secret may run.
 	passwordTime = 10 * time.Second
 	// maxToken limits what it may print, in bytes. Tokens of Azure have some thousand.
 	maxToken = 64 << 10
 )
 
 // runPasswordCommand runs the program of --source-password-command, and returns what it prints,
-// without the line break at the end. If ctx ends, so do the program and those that it has started.
+// without the line break at the end.
 func runPasswordCommand(ctx context.Context, command string) ([]byte, error) {
+	token, err := runSecretCommand(ctx, command)
+	if err == nil && bytes.ContainsAny(token, "\x00\r\n") {
+		err = fmt.Errorf("%s: it printed more than one line", strings.Fields(command)[0])
+	}
+	if err != nil {
+		return nil, fmt.Errorf("--source-password-command, %w", err)
+	}
+	return token, nil
+}
+
+// runSecretCommand returns what a program prints, without the line break at the end. If ctx ends, so do the
+// program and those that it has started.
+func runSecretCommand(ctx context.Context, command string) ([]byte, error) {
 	caller := ctx
 	ctx, cancel := context.WithTimeout(ctx, passwordTime)
 	defer cancel()
@@ -48,15 +61,13 @@ func runPasswordCommand(ctx context.Context, command string) ([]byte, error) {
 		err = errors.New("it printed nothing")
 	case len(token) > maxToken:
 		err = fmt.Errorf("it printed more than %d bytes", maxToken)
-	case bytes.ContainsAny(token, "\x00\r\n"):
-		err = errors.New("it printed more than one line")
 	default:
 		return token, nil
 	}
 	if text := strings.TrimSpace(string(complaints.Bytes())); text != "" {
 		err = fmt.Errorf("%w: %s", err, clip(text))
 	}
-	return nil, fmt.Errorf("--source-password-command, %s: %w", words[0], err)
+	return nil, fmt.Errorf("%s: %w", words[0], err)
 }
 
 // isSecret reports whether a variable of the environment, NAME=VALUE, is a secret setting of kingbus.

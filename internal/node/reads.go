@@ -46,6 +46,9 @@ func (n *Node) readsLogin(address string) (wire.ClientConfig, error) {
 		return login, err
 	}
 	own, err := n.cfg.ReadReadsPassword()
+	if err == nil && own.IsZero() {
+		err = errors.New("the cluster has no password for reads-user yet")
+	}
 	login.Password = []byte(own.Reveal())
 	return login, err
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin"
+	"kingbus/internal/admin/check"
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
@@ -37,6 +38,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[*mysqlctl.Node](t, formats.Report, "address")
 	formattest.Check[map[string]slot.Report](t, formats.Report, "slots")
 	formattest.Check[*archiveReport](t, formats.Report, "archive")
+	formattest.Check[*check.Encryption](t, formats.Report, "encryption")
 	formattest.Check[*voterReport](t, formats.Report, "voter")
 	formattest.Check[*bool](t, formats.Report, "standby")
 	formattest.Check[forwardedReport](t, formats.Report, "forwarded")

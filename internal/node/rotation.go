@@ -42,6 +42,7 @@ func (c credentials) Passwords(ctx context.Context) (all password.Passwords, err
 		all.ByCommand = all.OwnLink && src.PasswordCommand != ""
 		servers = append(servers, mysqlctl.Server{User: src.User, Password: link.Password})
 	}
+	all.Encrypted = c.cfg.DataKey.Given()
 	stored := map[string][]string{}
 	for _, s := range servers {
 		stored[s.User] = append(stored[s.User], s.Password)

@@ -31,6 +31,8 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/storage/archive"
@@ -45,6 +47,8 @@ const newest = 1 << 30
 type Recovery struct {
 	Archive *archive.Archive
 	Dir     string // the new data folder, empty or missing
+	// DataKey encrypts that folder. It may be empty.
+	DataKey datakey.Identities
 	// Unlogged has GTIDs that the operator adds to those of the archive: see archive.File.Unlogged.
 	Unlogged gtid.Set
 	// SourceLost means that another server will take the place of the source.
@@ -303,7 +307,7 @@ func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun
 		return b, err
 	}
 	s, err := stream.Open(stream.Config{
-		Dir: dir, Log: r.Log,
+		Dir: dir, Log: r.Log, Cluster: cluster.Config{DataKey: r.DataKey},
 		Identity: stream.Identity{ServerID: from.Owner.ServerID, ServerUUID: from.Owner.ServerUUID},
 	})
 	if err != nil {

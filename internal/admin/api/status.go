@@ -46,6 +46,8 @@ type Status struct {
 	// Voters says what each voter that is up could do as the leader. VoterFindings has their faults.
 	Voters        []check.Voter    `json:"voters,omitempty"`
 	VoterFindings []health.Finding `json:"voter_findings,omitempty"`
+	// Encryption has the nodes that are up, and encrypt their data directories.
+	Encryption []check.Encryption `json:"encryption,omitempty"`
 	// Reads is the MySQL server to which this node forwards reads. nil: none.
 	Reads *readproxy.Status `json:"reads,omitempty"`
 	// Port describes primary-listen of this node. It is missing without that setting.

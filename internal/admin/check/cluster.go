@@ -51,6 +51,8 @@ type Cluster struct {
 	OwnLogins bool
 	// Rotating has the accounts at the MySQL servers whose password rotation is unfinished.
 	Rotating []string
+	// Encryption has the nodes that are up, and encrypt their data.
+	Encryption []Encryption
 	// Kept, Upstream, Archive and Reads may be nil.
 	Kept     *source.Kept
 	Upstream *source.Upstream

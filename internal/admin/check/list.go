@@ -44,6 +44,7 @@ func (f *findings) collect(c Cluster, servers func()) {
 	f.cdc(c)
 	f.slots(c.Slots)
 	f.rotations(c.Rotating)
+	f.encryption(c)
 }
 
 // rotations adds the accounts whose password rotation is unfinished.

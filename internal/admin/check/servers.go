@@ -34,6 +34,8 @@ type Servers struct {
 	// Definitions is nil if it is unknown.
 	Definitions *Definitions
 	Grants      Grants
+	// EncryptedTables means that the source has shown an encrypted table.
+	EncryptedTables bool
 }
 
 // Target is a server to inspect.

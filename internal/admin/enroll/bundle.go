@@ -30,6 +30,8 @@ type Bundle struct {
 	Environment map[string]string `json:"environment,omitempty"`
 	// RetainSize is how much binlog the cluster keeps, in bytes. 0 means no limit.
 	RetainSize uint64 `json:"retain_size,omitempty"`
+	// Encrypted means that the node encrypts its data. Its key is never in the bundle.
+	Encrypted bool `json:"encrypted,omitempty"`
 }
 
 // ReadsUser is the account for forwarded reads in a new Bundle.
@@ -72,7 +74,7 @@ func isLocal(key, value string) bool {
 	return slices.Contains([]string{
 		"data-dir", "node-name", "mysql-listen", "mysql-advertise", "admin-listen", "admin", "peer-listen",
 		"peer-advertise", "initial-cluster", "join", "tls-cert", "tls-key", "admin-tls-cert", "admin-tls-key",
-		"memory-limit",
+		"memory-limit", "data-key-file", "data-key-command",
 	}, key)
 }
 
@@ -98,7 +100,7 @@ func BundleOf(cfg *config.Config, getenv func(string) string) (Bundle, error) {
 			given[key] = filepath.Join(cfg.DataDir, "keys", name)
 		}
 	}
-	b := Bundle{Settings: map[string]string{}, Files: map[string][]byte{}}
+	b := Bundle{Settings: map[string]string{}, Files: map[string][]byte{}, Encrypted: cfg.DataKey.Given()}
 	for _, s := range config.Settings() {
 		value := given[s.Key]
 		switch {

@@ -42,7 +42,7 @@ type account struct {
 // accountsOf returns the accounts that a server needs. events means that the source has scheduled
 // events.
 func (p *Plan) accountsOf(s *server, events bool) []account {
-	own := account{Login: p.opts.Account, global: s.ManagingGrants(), table: "mysql.user", where: p.opts.PasswordFile}
+	own := account{Login: p.opts.Account, global: s.ManagingGrants(), table: "mysql.user", where: p.passwordFile()}
 	definer := "SET_USER_ID"
 	switch {
 	case p.followsOnly(s):

@@ -19,7 +19,7 @@ import (
 
 // login returns the flags that name kingbus's account at a server.
 func (p *Plan) login(s *server) []string {
-	flags := []string{"--user", p.opts.Account.User, "--password-file", p.opts.PasswordFile}
+	flags := []string{"--user", p.opts.Account.User, "--password-file", cmp.Or(p.opts.PasswordFile, "-")}
 	if s.CA != "" {
 		flags = append(flags, "--ssl-ca", s.CA)
 	}

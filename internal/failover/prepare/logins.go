@@ -139,7 +139,7 @@ func (p *Plan) planLink() {
 			"for a moment", p.firstUser(), account.User),
 		Commands: []string{
 			command("source", "stop"),
-			command("source", "change", "--user", account.User, "--password-file", p.opts.PasswordFile),
+			command("source", "change", "--user", account.User, "--password-file", cmp.Or(p.opts.PasswordFile, "-")),
 			command("source", "start"),
 		},
 		run: func(ctx context.Context, op Operator) error {

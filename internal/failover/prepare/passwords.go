@@ -78,8 +78,14 @@ func (p *Plan) passwordAdvice(l Login) string {
 		return "Write one that fits into the reads-password-file of each node (reads.pw after `kingbus init`), and " +
 			"restart the nodes"
 	}
+	if p.opts.PasswordFile == "" {
+		return "Give one that fits with --account-password-file"
+	}
 	return "Write one that fits into " + p.opts.PasswordFile + ", or give --account-password-file"
 }
+
+// passwordFile names the file for the password of the managing account.
+func (p *Plan) passwordFile() string { return cmp.Or(p.opts.PasswordFile, "--account-password-file") }
 
 // mayExpire reports whether an account is as this package created it earlier: for any host, and with the
 // server's default lifetime. A lifetime of its own is an operator's decision.

@@ -61,6 +61,9 @@ func NewRotation(ctx context.Context, o RotateOptions) (*Plan, error) {
 	if err != nil || all.Obstacle != "" {
 		return nil, cmp.Or(err, errors.New(all.Obstacle))
 	}
+	if all.Encrypted { // only backups need a file
+		o.Files = map[string]string{o.Backup: o.Files[o.Backup]}
+	}
 	p, managed, err := o.survey(ctx, all.ReadsFrom)
 	if err != nil {
 		return nil, err

@@ -26,7 +26,8 @@ type Options struct {
 	// Servers have the administrator's login, and may lack a name. If the cluster has no source,
 	// the first one becomes the source. There must be at least one.
 	Servers []mysqlctl.Server
-	// Account follows and manages the servers. PasswordFile has its password.
+	// Account follows and manages the servers. PasswordFile has its password, or is "" if only the
+	// cluster has it.
 	Account      Login
 	PasswordFile string
 	// Priorities has new priorities, by the name of the server.

@@ -26,18 +26,35 @@ type Storage struct {
 	Encrypted []string
 }
 
+// These follow SELECT, and give the names of the encrypted tablespaces.
+const (
+	encryptedSpaces      = "name FROM information_schema.innodb_tablespaces WHERE encryption = 'Y'"
+	encryptedMariaSpaces = "name FROM information_schema.innodb_tablespaces_encryption WHERE min_key_version > 0"
+)
+
+// ShowsEncryptedTable reports whether the server names an encrypted tablespace within a second. It needs the
+// privilege PROCESS. So false proves nothing.
+func ShowsEncryptedTable(ctx context.Context, c Conn) bool {
+	query := "SELECT /*+ MAX_EXECUTION_TIME(1000) */ " + encryptedSpaces
+	if c.MariaDB() {
+		query = "SET STATEMENT max_statement_time = 1 FOR SELECT " + encryptedMariaSpaces
+	}
+	names, _ := Column(ctx, c, query+" LIMIT 1")
+	return len(names) > 0
+}
+
 // ReadStorage needs Settings and the privilege PROCESS. It takes long with many tables.
 func (s State) ReadStorage(ctx context.Context, c Conn) (st Storage, _ error) {
 	const sums = "SELECT COUNT(*) AS spaces, COALESCE(SUM(file_size), 0) AS bytes FROM "
 	size := sums + "information_schema.innodb_tablespaces"
 	files := "SELECT file_name FROM information_schema.files WHERE file_type = 'TABLESPACE' " +
 		"AND tablespace_name <> 'innodb_system' AND file_name NOT LIKE './%'"
-	encrypted := "SELECT name FROM information_schema.innodb_tablespaces WHERE encryption = 'Y'"
+	encrypted := "SELECT " + encryptedSpaces
 	if c.MariaDB() {
 		size = sums + "information_schema.innodb_sys_tablespaces"
 		files = "SELECT filename FROM information_schema.innodb_sys_tablespaces WHERE name LIKE '%/%' " +
 			"AND filename NOT LIKE './%'"
-		encrypted = "SELECT name FROM information_schema.innodb_tablespaces_encryption WHERE min_key_version > 0"
+		encrypted = "SELECT " + encryptedMariaSpaces
 	}
 	v, err := Row(ctx, c, size)
 	if err != nil {

@@ -25,6 +25,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/hook"
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/segment"
 	"kingbus/internal/raftlog/vfs"
@@ -52,6 +53,10 @@ type Config struct {
 	Dir     string
 	Machine StateMachine
 	Log     *slog.Logger
+	// DataKey encrypts the folder. If the folder needs another key, Open and Recover change nothing, and their
+	// error wraps datakey.ErrKey. With KeepKeys, DataKey only opens a folder that is encrypted already.
+	DataKey  datakey.Identities
+	KeepKeys bool
 	// SegmentBytes is the size at which a new segment begins; 0 means 64 MiB.
 	SegmentBytes int64
 	// InFlight limits the bytes that are proposed and not yet applied; 0 means 16 MiB.

@@ -267,8 +267,8 @@ func TestFolderChecks(t *testing.T) {
 		want   string
 	}{
 		{"newer format", func(fs *memfs.FS) {
-			overwrite(fs, "d/node", `{"format":2,"cluster_id":"1","raft_id":"1"}`)
-		}, "has format 2"},
+			overwrite(fs, "d/node", `{"format":3,"cluster_id":"1","raft_id":"1"}`)
+		}, "has format 3"},
 		{"no identity", func(fs *memfs.FS) { _ = fs.Remove("d/node") }, "the file \"node\""},
 		{"broken identity", func(fs *memfs.FS) { overwrite(fs, "d/node", `{"format":1`) }, "corrupted"},
 		{"hard state gone bad", func(fs *memfs.FS) {

@@ -40,7 +40,7 @@ import (
 // was lost with the end of the log. It comes back with the missing entries.
 // openLog opens the log. If the log is damaged and there are peers, it ends at the damage.
 func (n *Node) openLog(committed uint64) (recovery segment.Recovery, err error) {
-	opt := segment.Options{SegmentBytes: n.cfg.SegmentBytes, Committed: committed, Logger: n.log}
+	opt := segment.Options{SegmentBytes: n.cfg.SegmentBytes, Committed: committed, Keys: n.dir.Keys, Logger: n.log}
 	dir := n.dir.LogDir()
 	todo, err := n.dir.LostLog()
 	if err != nil {
@@ -173,7 +173,7 @@ func (n *Node) hasPeers(committed uint64) bool {
 // count votes.
 func (n *Node) foldMembers(c folder.Checkpoint) folder.Membership {
 	group := c.Group
-	err := segment.InspectFrom(n.cfg.FS, n.dir.LogDir(), c.Index+1, func(f segment.Finding) error {
+	err := segment.InspectFrom(n.cfg.FS, n.dir.LogDir(), n.dir.Keys, c.Index+1, func(f segment.Finding) error {
 		if f.Entry == nil || f.Entry.Index <= c.Index || f.Entry.Type == uint8(pb.EntryNormal) {
 			return nil
 		}

@@ -29,11 +29,17 @@ func (n *Node) openFiles() error {
 	if n.cfg.RefuseInsecure && !n.cfg.Join && (fresh || id.Cluster == 0) {
 		return ErrInsecure
 	}
+	if err := n.dir.Unlock(id, n.cfg.DataKey); err != nil {
+		return err
+	}
 	if fresh {
 		if err := n.dir.ClearUnfinished(); err != nil {
 			return err
 		}
 		id.Raft = randomUint64()>>1 | 1
+	}
+	if err := n.beginEncryption(id); err != nil {
+		return err
 	}
 	n.id = id.Raft
 	n.clusterID.Store(id.Cluster) // requests to peers use this name

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"slices"
 
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/folder"
 	"kingbus/internal/raftlog/segment"
 )
@@ -29,6 +30,8 @@ type RecoverPlan struct {
 	// Damaged lists the segments with the damage, and those that can no longer be used because of
 	// it. Recover keeps them under other names: see segment.Log.DropDamaged.
 	Damaged []string
+	// Keys reads the log. It is nil if the folder is not encrypted.
+	Keys *datakey.Ring
 }
 
 // Recover turns the data folder of a stopped node into the folder of a new cluster, with this node
@@ -69,6 +72,7 @@ func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) 
 		LostTo:       lost.UpTo,
 		First:        n.segments.FirstIndex(),
 		Damaged:      n.segments.DamagedFiles(),
+		Keys:         n.dir.Keys,
 	}
 	if !confirm(plan) {
 		return false, nil
@@ -96,6 +100,14 @@ func (n *Node) openToRecover() (lost folder.LostLog, err error) {
 		return lost, err
 	case id.Cluster == 0:
 		return lost, fmt.Errorf("data directory %s belongs to no cluster: there is nothing to recover in it", cfg.Dir)
+	}
+	if err := n.dir.Unlock(id, cfg.DataKey); err != nil {
+		return lost, err
+	}
+	if n.dir.Keys != nil { // a killed process may have left the newest key in the cache only
+		if err := cfg.FS.SyncDir(cfg.Dir); err != nil {
+			return lost, err
+		}
 	}
 	n.id = id.Raft
 	n.clusterID.Store(id.Cluster)
@@ -132,7 +144,7 @@ func (n *Node) replayDamaged(lost *folder.LostLog) error {
 	}
 	opt := segment.Options{
 		SegmentBytes: cfg.SegmentBytes, Committed: committed, TruncateAtDamage: true, Keep: c.Index, KeepTerm: c.Term,
-		Logger: n.log,
+		Keys: n.dir.Keys, Logger: n.log,
 	}
 	var found segment.Recovery
 	if n.segments, found, err = segment.Open(cfg.FS, n.dir.LogDir(), opt); err != nil {

@@ -91,7 +91,7 @@ func (d Dir) CheckpointFile(index uint64) string {
 
 // SaveCheckpoint writes a checkpoint to its file.
 func (d Dir) SaveCheckpoint(c Checkpoint) error {
-	b, err := c.Encode()
+	b, err := d.encode(c)
 	if err != nil {
 		return fmt.Errorf("encode checkpoint: %w", err)
 	}
@@ -132,7 +132,7 @@ func (d Dir) Checkpoints() ([]uint64, error) {
 func (d Dir) readCheckpoint(index uint64) (c Checkpoint, size int, err error) {
 	b, err := vfs.ReadFile(d.FS, d.CheckpointFile(index), maxCheckpoint)
 	if err == nil {
-		c, err = DecodeCheckpoint(b)
+		c, err = d.decode(b)
 	}
 	if err == nil && c.Index != index {
 		err = fmt.Errorf("it belongs to entry %d", c.Index)
@@ -170,7 +170,7 @@ func (d Dir) Install() (c Checkpoint, err error) {
 	name := d.path(installFile)
 	b, err := vfs.ReadFile(d.FS, name, maxCheckpoint)
 	if err == nil {
-		c, err = DecodeCheckpoint(b)
+		c, err = d.decode(b)
 	}
 	if err != nil {
 		err = fmt.Errorf("%s: %w", name, err)
@@ -180,7 +180,7 @@ func (d Dir) Install() (c Checkpoint, err error) {
 
 // SaveInstall records the state that the log has to reach.
 func (d Dir) SaveInstall(c Checkpoint) error {
-	b, err := c.Encode()
+	b, err := d.encode(c)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@
 //	*.checkpoint  the state after an entry: Checkpoint
 //	install       the state that a log has to reach while it is being reset: Checkpoint
 //	mend          which entries the log has lost: LostLog
+//	datakeys      the keys of an encrypted folder: see package datakey
 //	log/          segments: see package segment
 //	lock          held while a node runs
 //
@@ -18,6 +19,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
 )
 
@@ -25,6 +27,8 @@ import (
 type Dir struct {
 	FS   vfs.FS
 	Path string
+	// Keys is nil if the folder is not encrypted: see Unlock.
+	Keys *datakey.Ring
 }
 
 // The names of the files.

@@ -259,7 +259,7 @@ func TestIdentityFile(t *testing.T) {
 		}
 	}
 	for _, bad := range []string{
-		``, `{}`, `{"format":2,"cluster_id":"1","raft_id":"5"}`, `{"format":1,"cluster_id":"1","raft_id":"0"}`,
+		``, `{}`, `{"format":3,"cluster_id":"1","raft_id":"5"}`, `{"format":1,"cluster_id":"1","raft_id":"0"}`,
 		`{"format":1,"cluster_id":1,"raft_id":"5"}`,
 	} {
 		fs := memfs.New(1)

@@ -26,8 +26,15 @@ type Identity struct {
 	Raft    uint64 `json:"raft_id,string"`
 }
 
-// identityFormat is the version of the folder that SaveIdentity writes.
-const identityFormat = 1
+// The versions of the folder that SaveIdentity writes. Releases without encryption refuse the second one, so
+// they never take an encrypted file for a corrupted one.
+const (
+	identityFormat  = 1
+	encryptedFormat = 2
+)
+
+// Encrypted reports whether the folder may have encrypted files.
+func (id Identity) Encrypted() bool { return id.Format == encryptedFormat }
 
 // Identity reads the identity. The error is fs.ErrNotExist if the folder has none, because it was not
 // created completely.
@@ -44,12 +51,12 @@ func (d Dir) Identity() (id Identity, err error) {
 	if err := json.NewDecoder(bytes.NewReader(b)).Decode(&id); err != nil {
 		return Identity{}, fmt.Errorf("%s is corrupted: %w", name, err)
 	}
-	if id.Format != identityFormat {
+	if id.Format != identityFormat && !id.Encrypted() {
 		return Identity{}, newerError(fmt.Sprintf(
-			"data directory %s has format %d, but this kingbus supports only %d: install "+
+			"data directory %s has format %d, but this kingbus supports only up to %d: install "+
 				"the version that wrote it, or a "+
 				"newer one",
-			d.Path, id.Format, identityFormat))
+			d.Path, id.Format, encryptedFormat))
 	}
 	if id.Raft == 0 {
 		return Identity{}, fmt.Errorf("%s is corrupted: it names no node", name)
@@ -61,6 +68,9 @@ func (d Dir) Identity() (id Identity, err error) {
 // no identity creates the folder again.
 func (d Dir) SaveIdentity(id Identity) error {
 	id.Format = identityFormat
+	if d.Keys != nil {
+		id.Format = encryptedFormat
+	}
 	b, err := json.MarshalIndent(id, "", "  ")
 	if err == nil {
 		err = vfs.WriteFile(d.FS, d.path(identityFile), append(b, '\n'))
@@ -87,7 +97,7 @@ func (d Dir) ClearUnfinished() error {
 			"missing: restore this file, or use an "+
 			"empty directory",
 		d.Path, identityFile)
-	err := segment.Inspect(d.FS, d.LogDir(), func(f segment.Finding) error {
+	err := segment.InspectFrom(d.FS, d.LogDir(), d.Keys, 0, func(f segment.Finding) error {
 		if f.Entry != nil || f.Size > emptySegment {
 			return notOurs
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
 )
 
@@ -19,6 +20,8 @@ type Content struct {
 	Installing bool
 	// LogDir is the folder with the segments.
 	LogDir string
+	// Keys is nil if the folder is not encrypted.
+	Keys *datakey.Ring
 	// Problems lists damaged or unreadable files. Each text contains the path.
 	Problems []error
 }
@@ -31,8 +34,8 @@ type InspectedCheckpoint struct {
 }
 
 // Inspect reads a data folder, which may be in use. It locks and changes nothing. Damage is
-// reported in Content.Problems. An error means that this is not a data folder.
-func Inspect(fsys vfs.FS, dir string) (Content, error) {
+// reported in Content.Problems. An error means that this is not a data folder, or that key does not open it.
+func Inspect(fsys vfs.FS, dir string, key datakey.Identities) (Content, error) {
 	d := Dir{FS: fsys, Path: dir}
 	found := Content{LogDir: d.LogDir()}
 	names, err := fsys.ReadDir(dir)
@@ -58,10 +61,14 @@ func Inspect(fsys vfs.FS, dir string) (Content, error) {
 		problem(err)
 	} else if err := json.Unmarshal(b, &found.Identity); err != nil {
 		problem(fmt.Errorf("%s is corrupted: %w", d.path(identityFile), err))
-	} else if found.Identity.Format != identityFormat {
-		problem(fmt.Errorf("%s: the directory has format %d, but this kingbus supports only %d",
-			d.path(identityFile), found.Identity.Format, identityFormat))
+	} else if found.Identity.Format != identityFormat && !found.Encrypted() {
+		problem(fmt.Errorf("%s: the directory has format %d, but this kingbus supports only up to %d",
+			d.path(identityFile), found.Identity.Format, encryptedFormat))
 	}
+	if err := d.Unlock(found.Identity, key); err != nil {
+		return Content{}, err
+	}
+	found.Keys = d.Keys
 	if found.HardState, err = d.readHardState(); err != nil {
 		problem(err)
 	}

@@ -59,6 +59,11 @@ func (l *Log) Append(batch []Entry) ([]Location, error) {
 	}
 	locs := make([]Location, 0, len(batch))
 	for len(batch) > 0 {
+		if l.tail.Key != l.opt.Keys.Current() {
+			if err := l.changeKey(); err != nil {
+				return nil, l.rollBack(before, err)
+			}
+		}
 		n, size := l.fit(batch)
 		if n == 0 {
 			if err := l.seal(); err != nil {
@@ -92,7 +97,8 @@ func (l *Log) check(batch []Entry) error {
 		if e.Index != first+uint64(i) || i > 0 && e.Term < batch[i-1].Term {
 			return fmt.Errorf("append entry %d, term %d: %w: it does not continue the batch", e.Index, e.Term, ErrRange)
 		}
-		if len(e.Data) > MaxData || len(e.Payload) > MaxPayload {
+		if len(e.Data) > MaxData || len(e.Payload) > MaxPayload ||
+			l.opt.Keys != nil && len(e.Payload)+len(e.Data)+encryptionOverhead > MaxPayload {
 			return fmt.Errorf("append entry %d: %w: %d bytes of data and %d of payload are too long",
 				e.Index, ErrRange, len(e.Data), len(e.Payload))
 		}
@@ -113,8 +119,11 @@ func entrySize(e *Entry) int64 { return recordHeader + int64(len(e.Data)) + int6
 func (l *Log) fit(batch []Entry) (n int, size int64) {
 	s := l.tail
 	for n < len(batch) {
-		next := entrySize(&batch[n])
+		next := s.sizeOf(&batch[n])
 		if s.end+size+next > l.opt.SegmentBytes && (s.end > headerSize || n > 0) {
+			break
+		}
+		if s.aead != nil && n > 0 && size+next > maxEncrypted {
 			break
 		}
 		size += next
@@ -127,6 +136,12 @@ func (l *Log) fit(batch []Entry) (n int, size int64) {
 func (l *Log) write(batch []Entry, size int64, locs []Location) ([]Location, error) {
 	s := l.tail
 	off := s.end
+	if s.aead != nil {
+		var err error
+		if batch, err = l.crypter.encryptAll(s.aead, batch, size); err != nil {
+			return nil, err
+		}
+	}
 	l.encode(s, batch, &locs)
 	ahead := int64(0)
 	if end := off + size; end > l.zeroedTo {
@@ -266,7 +281,7 @@ func (l *Log) rollBack(last uint64, err error) error {
 	if !vfs.IsFull(err) {
 		return l.fail(err)
 	}
-	if l.last > last { // a part of the batch had already been written to an earlier segment
+	if l.last > last { // a part of the batch had already been written
 		if terr := l.truncate(last); terr != nil {
 			return l.fail(terr)
 		}

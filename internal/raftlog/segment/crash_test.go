@@ -15,6 +15,8 @@ import (
 
 var seedFlag = flag.Uint64("seed", 0, "run only this seed of the random tests")
 
+var encryptFlag = flag.Bool("encrypt", false, "encrypt in all worlds of the random tests, not only in half of them")
+
 // model is what a log must hold: the entries in live, which begin with first. Those up to synced
 // survive a crash.
 type model struct {
@@ -52,6 +54,7 @@ type world struct {
 	rng  *rand.Rand
 	fs   *memfs.FS
 	opt  Options
+	keys *ring // nil in a world without encryption
 	log  *Log
 	m    model
 	also []model // states besides m that are right after a failed operation, each with its own synced
@@ -83,6 +86,9 @@ func runWorld(t *testing.T, seed uint64) {
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 9)), fs: memfs.New(seed)}
 	w.opt.SegmentBytes = int64(headerSize + 500 + w.rng.IntN(20000))
 	w.m.first = 1
+	if seed%2 == 0 || *encryptFlag {
+		w.keys = newRing(t)
+	}
 	w.open()
 	for range 80 {
 		w.step()
@@ -96,6 +102,9 @@ func runWorld(t *testing.T, seed uint64) {
 
 func (w *world) open() {
 	w.opt.Committed = w.m.committed
+	if w.keys != nil && w.rng.IntN(2) == 0 {
+		w.opt.Keys = w.keys.Ring
+	}
 	l, _, err := Open(w.fs, dir, w.opt)
 	if err != nil {
 		w.t.Fatalf("Open: %v (model %d to %d, synced %d, committed %d)",
@@ -105,6 +114,9 @@ func (w *world) open() {
 }
 
 func (w *world) step() {
+	if w.keys != nil && w.rng.IntN(15) == 0 {
+		w.keys.rotate()
+	}
 	// Sometimes the disk fails in the middle of the operation.
 	failing := w.rng.IntN(12) == 0
 	if failing {
@@ -379,6 +391,9 @@ func (w *world) follow() {
 		}
 		if skip {
 			want.Payload = nil
+			if w.tail.seg.Key != 0 {
+				e.Data = want.Data // Skip does not decrypt
+			}
 		}
 		if !same(e, want) {
 			w.t.Errorf("reader: got entry %d/%d, want %d/%d", e.Index, e.Term, want.Index, want.Term)

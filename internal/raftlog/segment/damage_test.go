@@ -103,7 +103,7 @@ func newerVersion(first uint64) fault {
 func headerFlag(first uint64) fault {
 	return func(t testing.TB, fs *memfs.FS, _ []Location) {
 		b := bytesOf(t, fs, Location{Segment: first})
-		b[10] = 1
+		b[10] = 2
 		le.PutUint32(b[headerSize-4:], checksum(b[:headerSize-4]))
 		put(t, fs, filepath.Base(fileName(dir, first)), b)
 	}

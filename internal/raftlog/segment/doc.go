@@ -45,6 +45,8 @@
 //   - Seal: the old segment is synced before the new file appears. The header of the new file is
 //     synced, then the folder, and only then is an entry written to it. After a crash, Open removes
 //     a last file that has a torn header and nothing after it.
+//   - Change the key: the first Append with another key seals the active segment. If that is empty, a
+//     rename replaces it. So all records of a segment have one key, or none: see encrypt.go.
 //   - Truncate the tail (conflicting Append): later segments are removed, newest
 //     first, with a sync of the folder after each. Then the file is truncated and synced. Only then
 //     is anything written. A crash leaves more of the old entries, which is a valid log. New bytes

@@ -84,6 +84,7 @@ var (
 	errHeaderSum  = errors.New("the checksum of the segment header is wrong")
 	errRecordSum  = errors.New("the checksum of the record header is wrong")
 	errPayloadSum = errors.New("the checksum of the payload is wrong")
+	errForged     = errors.New("the encrypted record is not authentic")
 	errRecord     = errors.New("the record header has impossible values")
 	errShort      = errors.New("the file ends within a record")
 	errZero       = errors.New("there are zero bytes instead of a record")
@@ -95,7 +96,7 @@ var (
 
 // recordErrors are the errors that a bad record can have.
 var recordErrors = []error{
-	errZero, errRecord, errRecordSum, errFlags, errPayloadSum, errShort, errOrder, errUnreadable,
+	errZero, errRecord, errRecordSum, errFlags, errPayloadSum, errShort, errOrder, errUnreadable, errForged,
 }
 
 // isBad reports whether err describes a bad record. Other errors of the disk than errUnreadable are

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"kingbus/internal/raftlog/datakey"
 )
 
 // Version is the version of the segment format.
@@ -26,6 +28,8 @@ const (
 
 const magic = "KINGBSEG"
 
+const flagEncrypted = 1
+
 var le = binary.LittleEndian
 
 // Header is the header of a segment file, little-endian:
@@ -33,7 +37,7 @@ var le = binary.LittleEndian
 //	off  size field
 //	  0     8 magic "KINGBSEG"
 //	  8     2 version        checked before anything below
-//	 10     2 flags          none yet; an unknown bit is refused
+//	 10     2 flags          1: encrypted; an unknown bit is refused
 //	 12     4 zero
 //	 16     8 segment id     random, new for every file; record checksums cover it
 //	 24     8 first index    also in the file's name
@@ -42,7 +46,8 @@ var le = binary.LittleEndian
 //	 48     8 segment id of the previous segment            0: the log begins here
 //	 56     8 end of the previous segment, offset in bytes  0: the log begins here
 //	 64     8 created, nanoseconds since 1970
-//	 72  4020 zero
+//	 72     8 id of the data key, if it is encrypted: see encrypt.go
+//	 80  4012 zero
 //	4092    4 crc32c over bytes [0,4092)
 type Header struct {
 	Version   uint16
@@ -52,7 +57,8 @@ type Header struct {
 	PrevFirst uint64
 	PrevID    uint64
 	PrevEnd   int64
-	Created   int64 // nanoseconds since 1970
+	Created   int64      // nanoseconds since 1970
+	Key       datakey.ID // 0 if the segment is not encrypted
 }
 
 func (h *Header) encode() []byte {
@@ -66,6 +72,10 @@ func (h *Header) encode() []byte {
 	le.PutUint64(b[48:], h.PrevID)
 	le.PutUint64(b[56:], uint64(h.PrevEnd))
 	le.PutUint64(b[64:], uint64(h.Created))
+	if h.Key != 0 {
+		le.PutUint16(b[10:], flagEncrypted)
+		le.PutUint64(b[72:], uint64(h.Key))
+	}
 	le.PutUint32(b[headerSize-4:], checksum(b[:headerSize-4]))
 	return b
 }
@@ -90,7 +100,11 @@ func decodeHeader(b []byte) (h Header, err error) {
 	if checksum(b[:headerSize-4]) != le.Uint32(b[headerSize-4:]) {
 		return h, errHeaderSum
 	}
-	if le.Uint16(b[10:]) != 0 {
+	flags := le.Uint16(b[10:])
+	if flags == flagEncrypted {
+		h.Key = datakey.ID(le.Uint64(b[72:]))
+	}
+	if flags != 0 && h.Key == 0 {
 		return h, errFlags
 	}
 	h.ID = le.Uint64(b[16:])

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
 )
 
@@ -24,11 +25,17 @@ type Finding struct {
 //
 // Inspect changes and locks nothing, so it also works on a damaged log, and on one that is in use.
 // The end of the latter may look torn.
-func Inspect(fs vfs.FS, dir string, fn func(Finding) error) error { return InspectFrom(fs, dir, 0, fn) }
+func Inspect(fs vfs.FS, dir string, fn func(Finding) error) error {
+	return InspectFrom(fs, dir, nil, 0, fn)
+}
 
-// InspectFrom is Inspect, but begins with the segment that should contain the entry index.
-func InspectFrom(fs vfs.FS, dir string, index uint64, fn func(Finding) error) error {
+// InspectFrom is Inspect, but begins with the segment that should contain the entry index. It also reads
+// encrypted segments. If keys lacks the key of one, the error wraps datakey.ErrKey.
+func InspectFrom(fs vfs.FS, dir string, keys *datakey.Ring, index uint64, fn func(Finding) error) error {
 	found, err := list(fs, dir)
+	if err == nil {
+		err = unlock(found, keys)
+	}
 	if err != nil {
 		return err
 	}
@@ -72,6 +79,7 @@ func inspectFile(fs vfs.FS, c *candidate, end int64, fn func(Finding) error) (er
 		return err
 	}
 	w := newWindow(f, end)
+	var crypter crypter
 	next, term := c.First, c.PrevTerm
 	for off := int64(headerSize); off < end; {
 		r, err := w.record(&c.Header, off, next, term)
@@ -96,9 +104,11 @@ func inspectFile(fs vfs.FS, c *candidate, end int64, fn func(Finding) error) (er
 		if err != nil {
 			return err
 		}
-		data := recordHeader + int(r.dataLen)
-		e := Entry{Index: r.index, Term: r.term, Type: r.typ, Data: b[recordHeader:data], Payload: b[data:]}
+		e, err := crypter.entry(c.aead, &r, b)
 		finding := Finding{File: c.name, Offset: off, Size: r.size(), Entry: &e, Synced: int64(r.synced)}
+		if err != nil {
+			finding = Finding{File: c.name, Offset: off, Err: err}
+		}
 		if err := fn(finding); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"errors"
 	"testing"
 
 	"kingbus/internal/raftlog/vfs"
@@ -12,6 +13,7 @@ import (
 // at every moment of the next Open, which must not rely on data that was only in the cache.
 func TestKilledThenPowerLoss(t *testing.T) {
 	need.NoRace(t)
+	keys := newRing(t).Ring
 	for name, tc := range map[string]struct {
 		do    func(l *Log) error
 		after []Entry // expected entries after the operation has finished
@@ -24,6 +26,16 @@ func TestKilledThenPowerLoss(t *testing.T) {
 			}
 			return l.Sync()
 		}, longEntries(45), 0, 30},
+		"first key": {func(l *Log) error {
+			l.opt.Keys = keys
+			_, err := l.Append(longEntries(33)[30:])
+			return errors.Join(err, l.Sync())
+		}, longEntries(33), 0, 30},
+		"first key, empty segment": {func(l *Log) error {
+			l.opt.Keys = keys
+			_, err := l.Append(longEntries(22)[20:])
+			return errors.Join(err, l.Sync())
+		}, longEntries(22), 0, 20},
 		"truncate": {func(l *Log) error { return l.truncateAfter(12) }, baseEntries()[:12], 0, 12},
 		"drop":     {func(l *Log) error { return l.DropBefore(30) }, baseEntries()[20:], 20, 30},
 		"reset":    {func(l *Log) error { return l.ResetTo(50, 9) }, nil, 50, 50},
@@ -42,6 +54,7 @@ func TestKilledThenPowerLoss(t *testing.T) {
 				t.Fatal(err)
 			}
 			killed = append(killed, fs.Kill(1))
+			opt.Keys = l.opt.Keys
 			for moment, fs := range killed {
 				states := crashes(t, fs, func(watch vfs.FS) {
 					l, _, err := Open(watch, dir, opt)

@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"crypto/cipher"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
 )
 
@@ -65,6 +67,9 @@ type Options struct {
 	// Gaps makes Open with TruncateAtDamage pass over damaged entries in the last segment, as if it was
 	// sealed. Readers find them, and Repair can replace them.
 	Gaps bool
+	// Keys encrypts all entries that are appended, with the key that is current then. It may be nil. If it
+	// lacks the key of a segment, the error of Open wraps datakey.ErrKey.
+	Keys *datakey.Ring
 	// Logger receives messages about repairs. Nil discards them.
 	Logger *slog.Logger
 }
@@ -82,6 +87,7 @@ type Info struct {
 	Bytes       int64  // up to the end of the last record
 	Created     time.Time
 	Sealed      bool
+	Encrypted   bool
 	File        string // path
 }
 
@@ -115,6 +121,7 @@ type Log struct {
 	rest     rest       // what the folder of a damaged log holds besides the log
 	scratch  []byte     // of Append: record headers and small payloads
 	bufs     [][]byte   // scratch of Append
+	crypter  crypter    // of Append
 
 	// truncations counts truncations and resets. It is raised under mu, before bytes vanish.
 	// Readers load it without mu.
@@ -140,6 +147,7 @@ type Log struct {
 type segment struct {
 	Header
 	name string
+	aead cipher.AEAD // nil if it is not encrypted; it never changes
 
 	end         int64   // offset after the last record
 	last        uint64  // First-1 if empty
@@ -186,12 +194,13 @@ func (l *Log) Segments() []Info {
 	infos := make([]Info, len(l.segs))
 	for i, s := range l.segs {
 		infos[i] = Info{
-			First:   s.First,
-			Last:    s.last,
-			Bytes:   s.end,
-			Created: time.Unix(0, s.Created),
-			Sealed:  s.sealed,
-			File:    s.name,
+			First:     s.First,
+			Last:      s.last,
+			Bytes:     s.end,
+			Created:   time.Unix(0, s.Created),
+			Sealed:    s.sealed,
+			Encrypted: s.Key != 0,
+			File:      s.name,
 		}
 	}
 	return infos
@@ -347,6 +356,7 @@ func (l *Log) create(first, prevTerm uint64, prev *segment) (*segment, vfs.File,
 			First:    first,
 			PrevTerm: prevTerm,
 			Created:  time.Now().UnixNano(),
+			Key:      l.opt.Keys.Current(),
 		},
 		name: fileName(l.dir, first),
 		end:  headerSize,
@@ -354,6 +364,10 @@ func (l *Log) create(first, prevTerm uint64, prev *segment) (*segment, vfs.File,
 	}
 	if prev != nil {
 		s.PrevFirst, s.PrevID, s.PrevEnd = prev.First, prev.ID, prev.end
+	}
+	var err error
+	if s.aead, err = s.cipher(l.opt.Keys); err != nil {
+		return nil, nil, err
 	}
 	f, err := l.fs.Create(s.name)
 	if err != nil {

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"cmp"
+	"crypto/cipher"
 	"errors"
 	"fmt"
 	"io"
@@ -127,6 +128,9 @@ func (l *Log) begin(s *segment, f vfs.File) {
 // load opens the segments in the folder, or creates the first one.
 func (l *Log) load(rec *Recovery) error {
 	found, err := l.syncExisting()
+	if err == nil {
+		err = unlock(found, l.opt.Keys)
+	}
 	if err != nil {
 		return err
 	}
@@ -157,7 +161,7 @@ func (l *Log) load(rec *Recovery) error {
 	found = p.kept
 	l.rest.note(p.before, p.after)
 	for i, c := range found {
-		s := &segment{Header: c.Header, name: c.name, end: headerSize, last: c.First - 1}
+		s := &segment{Header: c.Header, name: c.name, aead: c.aead, end: headerSize, last: c.First - 1}
 		if i+1 < len(found) {
 			next := found[i+1]
 			s.end, s.last, s.sealed = next.PrevEnd, next.First-1, true
@@ -266,8 +270,9 @@ type candidate struct {
 	name  string
 	first uint64 // from the name
 	size  int64
-	bad   error // fault of the header
-	empty bool  // only zeros follow the header; set only if the header is bad
+	aead  cipher.AEAD // see unlock
+	bad   error       // fault of the header
+	empty bool        // only zeros follow the header; set only if the header is bad
 }
 
 // list returns the segment files of a folder by index, with their headers. It changes nothing.

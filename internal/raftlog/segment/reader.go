@@ -40,9 +40,11 @@ type Reader struct {
 	large bool  // the last record was large
 
 	prefetch prefetch
+	crypter  crypter
 }
 
-// Record is an entry without its payload, as Skip returns it.
+// Record is an entry without its payload, as Skip returns it. The last three fields describe the
+// stored bytes, which differ from those of the entry in an encrypted segment.
 type Record struct {
 	Index, Term uint64
 	Type        uint8
@@ -128,18 +130,17 @@ func (r *Reader) Next() (Entry, Location, error) {
 		if err == nil && r.prefetch.file == nil && !rec.matches(b) {
 			err = errPayloadSum
 		}
+		var e Entry
+		if err == nil {
+			e, err = r.crypter.entry(r.seg.aead, &rec, b) // nothing reads b again
+		}
 		if err != nil {
 			if err = r.classify(err); err == nil {
 				continue
 			}
 			return Entry{}, Location{}, err
 		}
-		loc := r.advance(&rec)
-		data := recordHeader + int(rec.dataLen)
-		return Entry{
-			Index: rec.index, Term: rec.term, Type: rec.typ,
-			Data: b[recordHeader:data:data], Payload: b[data:len(b):len(b)],
-		}, loc, nil
+		return e, r.advance(&rec), nil
 	}
 }
 

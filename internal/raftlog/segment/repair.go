@@ -136,7 +136,7 @@ func (l *Log) newRepair(at Location, e *Entry) (*repair, error) {
 		return nil, fmt.Errorf("repair entry %d: %w", e.Index, ErrDropped)
 	}
 	s := l.segs[i]
-	p := &repair{e: e, sum: sum, off: at.Offset, end: at.Offset + entrySize(e), seg: s, lastTerm: l.lastTerm}
+	p := &repair{e: e, sum: sum, off: at.Offset, end: at.Offset + s.sizeOf(e), seg: s, lastTerm: l.lastTerm}
 	if i+1 < len(l.segs) {
 		p.lastTerm = l.segs[i+1].PrevTerm
 	}
@@ -184,7 +184,8 @@ func (p *repair) firstToWrite() (from int64, err error) {
 	if errors.Is(err, errFlags) {
 		return 0, p.refuse("%v", err) // the record may be sound for a newer kingbus
 	}
-	if isBad(err) {
+	if isBad(err) || err == nil && p.forged(&r) {
+		p.encrypt(nil)
 		return p.off, p.proveBounds()
 	}
 	if err != nil {
@@ -194,6 +195,7 @@ func (p *repair) firstToWrite() (from int64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("repair entry %d: %w", p.e.Index, err)
 	}
+	p.encrypt(b[recordHeader:])
 	if !bytes.Equal(b, p.head(r.synced)) {
 		return 0, p.refuse("entry %d of term %d is in this place, which is another one", r.index, r.term)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/memfs"
 )
@@ -15,6 +16,11 @@ import (
 // TestRepairCrash fails the power at any moment of a repair. Then the record must be sound, or can
 // be repaired again.
 func TestRepairCrash(t *testing.T) {
+	repairCrash(t, nil)
+	t.Run("encrypted", func(t *testing.T) { repairCrash(t, newRing(t).Ring) })
+}
+
+func repairCrash(t *testing.T, keys *datakey.Ring) {
 	all := []Entry{
 		entry(1, 1, 100),
 		entry(2, 1, 5000),
@@ -38,7 +44,7 @@ func TestRepairCrash(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			fs := memfs.New(1)
-			opt := Options{SegmentBytes: headerSize + 9000}
+			opt := Options{SegmentBytes: headerSize + 9000, Keys: keys}
 			l, _ := mustOpen(t, fs, opt)
 			for _, e := range all {
 				mustAppend(t, l, e)

@@ -401,7 +401,8 @@ func (s *script) endTransaction(ctx context.Context) {
 		s.guard(string(statements))
 		return s.err
 	})
-	s.err = cmp.Or(s.err, err, s.final.reset())
+	s.err = cmp.Or(s.err, err)
+	s.final.reset()
 	switch {
 	case s.req.Batch > 0:
 		s.guard(s.batch.save())

@@ -10,6 +10,8 @@ import (
 	"io"
 	"os"
 	"slices"
+
+	"kingbus/internal/base/ephemeral"
 )
 
 const (
@@ -19,9 +21,11 @@ const (
 )
 
 // spool is a temporary file of records, which are read in reverse order. Each record is followed by its
-// length in 4 bytes. The file has no name, so it disappears with the process.
+// length in 4 bytes. The file has no name, so it disappears with the process. It is encrypted, because
+// its blocks stay on the disk.
 type spool struct {
-	file          *os.File
+	raw           *os.File
+	file          ephemeral.File // raw with the present key
 	w             *bufio.Writer
 	room          func() error
 	size, checked int64
@@ -32,7 +36,8 @@ func (j *job) newSpool() (*spool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a temporary file: %w", err)
 	}
-	s := &spool{file: f, w: bufio.NewWriterSize(f, spoolBlock), room: j.Room}
+	s := &spool{raw: f, w: bufio.NewWriterSize(nil, spoolBlock), room: j.Room}
+	s.reset()
 	if err := os.Remove(f.Name()); err != nil {
 		s.close()
 		return nil, err
@@ -43,11 +48,10 @@ func (j *job) newSpool() (*spool, error) {
 func (s *spool) close() { _ = s.file.Close() } // its content is not needed any more
 
 // reset removes all records.
-func (s *spool) reset() error {
-	s.w.Reset(s.file)
+func (s *spool) reset() {
+	s.file = ephemeral.Encrypt(s.raw)
+	s.w.Reset(io.NewOffsetWriter(s.file, 0))
 	s.size, s.checked = 0, 0
-	_, err := s.file.Seek(0, io.SeekStart)
-	return err
 }
 
 // add appends a record that consists of some parts.

@@ -23,6 +23,7 @@ import (
 // Config has the values of all settings. Load creates it; the zero value is not valid.
 type Config struct {
 	DataDir     string
+	DataKey     DataKey
 	MySQLListen string // host:port
 	// MySQLAdvertise is the host:port at which MySQL servers reach this node, or "".
 	MySQLAdvertise string

@@ -116,6 +116,8 @@ var samples = map[string]string{
 	"archive":                         "file:///archive",
 	"archive-recipient":               "age1x,age1y",
 	"archive-identity-file":           "key",
+	"data-key-file":                   "key",
+	"data-key-command":                "vault-key k1",
 	"archive-compression":             "none",
 	"archive-lag":                     "1m",
 	"archive-hold":                    "1TB",

@@ -52,7 +52,7 @@ const envPrefix = "KINGBUS_"
 func Settings() []Setting {
 	all := slices.Concat(
 		nodeSettings(), peerSettings(), caSettings(), sourceSettings(), failoverSettings(), replicaSettings(),
-		readsSettings(), retentionSettings(), archiveSettings(), processSettings(),
+		readsSettings(), retentionSettings(), archiveSettings(), dataKeySettings(), processSettings(),
 	)
 	for _, d := range variable.Definitions() {
 		s := d.Setting
@@ -251,7 +251,7 @@ func sourceSettings() []Setting {
 			Key: "source-password-command", Value: "COMMAND",
 			Help: "program that prints the password for the source, with its arguments: kingbus runs it for each " +
 				"login, without a shell, for at most 10 s. For tokens that expire, as cloud services use them",
-			set: passwordCommand,
+			set: command(func(c *Config) *string { return &c.Source.PasswordCommand }),
 		},
 	}, sourceTLSSettings(), []Setting{
 		{

@@ -119,14 +119,16 @@ func FormatSize(n uint64) string {
 	}
 }
 
-// passwordCommand sets the program that prints the password for the source.
-func passwordCommand(c *Config, text string) error {
-	if strings.ContainsAny(text, "'\"\\$`|;&<>") {
-		return errors.New("kingbus runs the program without a shell, so quotes, variables and pipes have no meaning: " +
-			"write them into a script, and give its path")
+// command sets a program that prints a secret.
+func command(field func(*Config) *string) input.Field[Config] {
+	return func(c *Config, text string) error {
+		if strings.ContainsAny(text, "'\"\\$`|;&<>") {
+			return errors.New("kingbus runs the program without a shell, so quotes, variables and pipes have no " +
+				"meaning: write them into a script, and give its path")
+		}
+		*field(c) = strings.TrimSpace(text)
+		return nil
 	}
-	c.Source.PasswordCommand = strings.TrimSpace(text)
-	return nil
 }
 
 func setAuditLog(c *Config, text string) error {

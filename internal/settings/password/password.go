@@ -64,6 +64,8 @@ type Passwords struct {
 	ByCommand bool `json:"by_command,omitempty"`
 	// ReadsFrom is the setting reads-from.
 	ReadsFrom string `json:"reads_from,omitempty"`
+	// Encrypted means that the node encrypts its data, so commands write no password into a file there.
+	Encrypted bool `json:"encrypted,omitempty"`
 	// Obstacle is why the cluster cannot rotate a password.
 	Obstacle string `json:"obstacle,omitempty"`
 }
@@ -75,9 +77,12 @@ const (
 	End   = "end"
 )
 
+// Create is the only stage for the first password of an account that does not exist yet.
+const Create = "create"
+
 // RotationStage is a request to advance a rotation. It can be repeated.
 type RotationStage struct {
-	// Stage is "begin", "use" or "end".
+	// Stage is "begin", "use" or "end". "create" stores the first password of a new account.
 	Stage string `json:"stage"`
 	User  string `json:"user"`
 	// Password is the new password.
@@ -91,8 +96,8 @@ type RotationStage struct {
 // Check returns an error if a field has an invalid value.
 func (q RotationStage) Check() error {
 	switch {
-	case q.Stage != Begin && q.Stage != Use && q.Stage != End:
-		return errors.New("the stage must be begin, use or end")
+	case q.Stage != Begin && q.Stage != Use && q.Stage != End && q.Stage != Create:
+		return errors.New("the stage must be begin, use or end, or create for a new account")
 	case q.User == "" || len(q.User) > 96:
 		return errors.New("the user must have 1 to 96 bytes")
 	case q.Password == "" || len(q.Password) > 256 || !utf8.ValidString(q.Password) ||
@@ -113,6 +118,8 @@ func Advance(now meta.Settings, q RotationStage) (map[string]json.RawMessage, er
 		return nil, err
 	case q.Stage == Begin && (r.Next == q.Replaces || r.Next == q.Password):
 		r.Next = q.Password
+	case q.Stage == Create && r.Next == "" && (r.Current == "" || r.Current == q.Password):
+		r.Current = q.Password
 	case q.Stage == Use && r.Next == q.Password:
 		r.Current = q.Password
 	case q.Stage == End && r.Current == q.Password && (r.Next == "" || r.Next == q.Password):

@@ -45,6 +45,8 @@ type Config struct {
 	Log       *slog.Logger
 	// Patient leaves it to the store how long a read may take. A command has no other node to try.
 	Patient bool
+	// Encrypt encrypts the cache, with keys that exist only in memory.
+	Encrypt bool
 
 	piece uint64 // pieceSize, except in tests
 }
@@ -108,7 +110,7 @@ func OpenArchive(cfg Config) (*Archived, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.piece = cfg.piece
+	c.piece, c.encrypt = cfg.piece, cfg.Encrypt
 	a := &Archived{
 		cfg: cfg, cache: c, wanted: notify.NewSignal(), done: make(chan struct{}), waiting: map[*reader]struct{}{},
 	}

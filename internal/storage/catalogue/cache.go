@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/base/ephemeral"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/storage/archive"
 )
@@ -54,6 +55,7 @@ type cache struct {
 	log   *slog.Logger
 	// patient is Config.Patient.
 	patient bool
+	encrypt bool // Config.Encrypt
 
 	ctx     context.Context // ends when the cache closes
 	stop    context.CancelFunc
@@ -317,6 +319,9 @@ func (c *cache) begin(p *piece, after int, sought bool) bool {
 			return false
 		}
 		p.data = f
+		if c.encrypt {
+			p.data = ephemeral.Encrypt(f)
+		}
 		c.size += size
 	}
 	c.clock++
@@ -363,7 +368,7 @@ func (c *cache) remove(i int) {
 	case *memory:
 		c.held -= p.to - p.from
 		c.spare = append(c.spare, data.blocks...)
-	case *os.File:
+	case ephemeral.File:
 		c.size -= p.to - p.from
 		if err := errors.Join(data.Close(), os.Remove(data.Name())); err != nil {
 			c.log.Warn("cannot remove a file from the cache of the archive", "error", err)
@@ -469,7 +474,7 @@ func (c *cache) fill(next **piece) error {
 		n, err := r.Read(into[:min(uint64(len(into)), until-at)])
 		watch.Reset(silence)
 		if at >= p.have && n > 0 {
-			if f, is := p.data.(*os.File); is {
+			if f, is := p.data.(ephemeral.File); is {
 				if _, err := f.WriteAt(b[:n], int64(at-p.from)); err != nil {
 					return fmt.Errorf("write the cache of the archive: %w", err)
 				}

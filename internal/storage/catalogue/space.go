@@ -2,10 +2,11 @@ package catalogue
 
 import (
 	"io"
-	"os"
+
+	"kingbus/internal/base/ephemeral"
 )
 
-// space has the bytes of a piece: *os.File or *memory.
+// space has the bytes of a piece: ephemeral.File or *memory.
 type space interface {
 	io.ReaderAt
 	io.Closer
@@ -17,7 +18,7 @@ func inMemory(p *piece) bool {
 }
 
 func onDisk(p *piece) bool {
-	_, is := p.data.(*os.File)
+	_, is := p.data.(ephemeral.File)
 	return is
 }
 

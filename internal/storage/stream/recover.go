@@ -7,6 +7,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/raftlog/segment"
 )
@@ -64,14 +65,17 @@ func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) 
 		return false, err
 	}
 	return cluster.Recover(
-		cluster.Config{FS: cfg.FS, Dir: cfg.Dir, Machine: machine{s}, Log: cfg.Log, Peering: cfg.Cluster.Peering},
+		cluster.Config{
+			FS: cfg.FS, Dir: cfg.Dir, Machine: machine{s}, Log: cfg.Log, Peering: cfg.Cluster.Peering,
+			DataKey: cfg.Cluster.DataKey,
+		},
 		func(p cluster.RecoverPlan) bool {
 			plan := RecoverPlan{RecoverPlan: p, Executed: s.state.executed.Clone()}
 			plan.Identity, plan.Settings = s.state.identity, s.state.settings
 			if len(p.Damaged) > 0 {
-				plan.Lost = s.lostAfter(p.Last)
+				plan.Lost = s.lostAfter(p.Keys, p.Last)
 			}
-			plan.Unreadable = s.gaps(p.First, p.Last)
+			plan.Unreadable = s.gaps(p.Keys, p.First, p.Last)
 			plan.Gone = s.state.dropMissing(p.First, p.Last)
 			plan.End, plan.Source = s.state.coordinates()
 			return confirm(plan)
@@ -80,7 +84,7 @@ func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) 
 }
 
 // gaps reads the entries first…last, and returns the parts that cannot be read.
-func (s *Stream) gaps(first, last uint64) (gaps []Gap) {
+func (s *Stream) gaps(keys *datakey.Ring, first, last uint64) (gaps []Gap) {
 	names := map[uint32]string{}
 	for _, f := range s.state.files {
 		names[f.number] = f.name
@@ -101,7 +105,7 @@ func (s *Stream) gaps(first, last uint64) (gaps []Gap) {
 		at = end
 	}
 	dir := filepath.Join(s.cfg.Dir, "log")
-	err := segment.InspectFrom(s.cfg.FS, dir, first, func(f segment.Finding) error {
+	err := segment.InspectFrom(s.cfg.FS, dir, keys, first, func(f segment.Finding) error {
 		if f.Entry == nil || f.Entry.Index < next || f.Entry.Index > last {
 			return nil
 		}
@@ -148,7 +152,7 @@ func span(payload []byte, names map[uint32]string) (begin, end binlog.Position) 
 }
 
 // lostAfter reads what is legible of the log after the entry last, at which the state is.
-func (s *Stream) lostAfter(last uint64) (lost Lost) {
+func (s *Stream) lostAfter(keys *datakey.Ring, last uint64) (lost Lost) {
 	names := map[uint32]string{}
 	for _, f := range s.state.files {
 		names[f.number] = f.name
@@ -187,7 +191,7 @@ func (s *Stream) lostAfter(last uint64) (lost Lost) {
 		return nil
 	}
 	dir := filepath.Join(s.cfg.Dir, "log")
-	err := segment.InspectFrom(s.cfg.FS, dir, last+1, func(f segment.Finding) error {
+	err := segment.InspectFrom(s.cfg.FS, dir, keys, last+1, func(f segment.Finding) error {
 		if f.Entry == nil || f.Entry.Index <= last || len(f.Entry.Payload) == 0 {
 			return nil
 		}

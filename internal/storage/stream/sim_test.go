@@ -55,6 +55,7 @@ import (
 //	simfail_test.go     hanging disks, flipped bits, new addresses
 //	simrecover_test.go  recovery after the majority was lost
 //	simenv_test.go      releases, clocks and purged transactions
+//	simkeys_test.go     encryption at rest
 //	simdark_test.go     all nodes lose power at the moment of an acknowledgement
 //	simclient_test.go   clients and retention; also simslot_test.go and simslots_test.go
 //	simarchive_test.go  the archive; also simstore_test.go, simupload_test.go and simgenerations_test.go
@@ -154,6 +155,9 @@ func simCommand(seed uint64) string {
 	command := fmt.Sprintf("go test -count=1 -v ./internal/storage/stream -run TestSimulation -seed %d", seed)
 	if *simOnly != "" {
 		command += " -profile " + *simOnly
+	}
+	if *simEncrypt {
+		command += " -encrypt"
 	}
 	return command
 }

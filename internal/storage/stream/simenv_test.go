@@ -128,6 +128,7 @@ func (s script) executed(t interface{ Fatal(...any) }) (all gtid.Set) {
 // configure sets the release and the clock of a node.
 func (m *sim) configure(n *simNode, cfg *Config) {
 	cfg.eventTypes = simTypes
+	cfg.Cluster.DataKey = n.key
 	if n.old = n.old && n.member; n.old { // an added node always has the newer release
 		cfg.Cluster.Peering.MaxFormat = 1 + uint16(m.seed%2)
 	}

@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/segment"
 	"kingbus/test/kit/memfs"
 )
@@ -26,7 +27,8 @@ type simNode struct {
 	fs      *memfs.FS
 	disk    *simDisk // fs as the present process sees it
 	initial []cluster.Member
-	noStart error // why the last start failed
+	key     datakey.Identities // nil without encryption
+	noStart error              // why the last start failed
 	mu      sync.Mutex
 	s       *Stream     // nil if the node does not run
 	alive   atomic.Bool // it has power; what a node without power sends or applies is ignored
@@ -139,6 +141,7 @@ func (m *sim) start(n *simNode) {
 			}
 		}}}},
 	}
+	m.chooseKey(n)
 	m.configure(n, &cfg)
 	open := func() {
 		s, err := Open(cfg)
@@ -246,6 +249,7 @@ func (m *sim) haltFailed() {
 	m.purgeGap()
 	for _, n := range m.nodes {
 		m.noteRestored(n)
+		m.rotateKey(n)
 		s := n.stream()
 		switch {
 		case s == nil:

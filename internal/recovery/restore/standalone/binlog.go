@@ -8,8 +8,12 @@ import (
 	"path/filepath"
 	"sync"
 
+	"filippo.io/age"
+
 	"kingbus/internal/base/tempdir"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/recovery"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/internal/storage/catalogue"
@@ -24,6 +28,7 @@ type Binlog struct {
 	Catalogue catalogue.Catalogue
 
 	dir  *tempdir.Dir
+	key  datakey.Identities // of the stream in dir. It exists only in memory
 	from *listed
 }
 
@@ -42,18 +47,24 @@ func (b *Binlog) open(ctx context.Context, cfg Config) (err error) {
 	if b.dir, err = tempdir.New(os.TempDir(), dirPrefix); err != nil {
 		return fmt.Errorf("%w: set TMPDIR to a directory with room for two binlog files", err)
 	}
+	key, err := age.GenerateX25519Identity()
+	if err != nil {
+		return err
+	}
+	b.key = datakey.Identities{key}
 	if b.from, err = b.load(ctx, cfg); err != nil {
 		return err
 	}
 	c := &b.Catalogue
-	if c.Stream, err = stream.Open(stream.Config{Dir: filepath.Join(b.dir.Path, "stream")}); err != nil {
+	tail := stream.Config{Dir: filepath.Join(b.dir.Path, "stream"), Cluster: cluster.Config{DataKey: b.key}}
+	if c.Stream, err = stream.Open(tail); err != nil {
 		return err
 	}
 	if _, err := c.Lead(ctx); err != nil {
 		return err
 	}
 	c.Archived, err = catalogue.OpenArchive(catalogue.Config{
-		Stream: c.Stream, Archive: b.from, Dir: filepath.Join(b.dir.Path, "cache"), Patient: true,
+		Stream: c.Stream, Archive: b.from, Dir: filepath.Join(b.dir.Path, "cache"), Patient: true, Encrypt: true,
 	})
 	if err != nil {
 		return err
@@ -101,6 +112,7 @@ func (b *Binlog) load(ctx context.Context, cfg Config) (*listed, error) {
 	defer source.prefetch(ctx, from.openParts())()
 	tail := recovery.Recovery{
 		Archive: opened, Dir: filepath.Join(b.dir.Path, "stream"), Unlogged: cfg.Unlogged, Progress: shown.loaded,
+		DataKey: b.key,
 	}
 	if err = tail.LoadTail(ctx, from.audit); errors.Is(err, stream.ErrDiskFull) {
 		return nil, fmt.Errorf("%s is full: set TMPDIR to a directory with room for two binlog files", os.TempDir())

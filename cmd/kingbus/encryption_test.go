@@ -1,0 +1,118 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"kingbus/internal/failover/prepare"
+	"kingbus/internal/settings/password"
+	"kingbus/test/kit/keytest"
+	"kingbus/test/kit/wait"
+)
+
+// TestEncryptedDirectory encrypts a directory that has data, rotates its key, and uses it with each command.
+func TestEncryptedDirectory(t *testing.T) {
+	dir, binlogs := makeFolder(t)
+	old, next := keytest.New(t), keytest.New(t)
+	file := keytest.Save(t, filepath.Join(t.TempDir(), "key"), old)
+	d := serveNode(t, dir, "--data-key-file", file)
+	shows := func(text string) {
+		wait.For(t, "the status", func() error {
+			r := d.call("status")
+			return wait.That(strings.Contains(r.stdout, text), "no %q in %+v", text, r)
+		})
+	}
+	shows("of plain data remains")
+	d.awaitSuccess("user", "add", "marked_account", "--password-file", writeFile(t, "password", secret))
+	keytest.Save(t, file, next)
+	shows("but the given key is")
+	keytest.Save(t, file, next, old)
+	shows(", age1…")
+	d.kill()
+	keytest.Save(t, file, next)
+	d = serveNode(t, dir, "--data-key-command", "cat "+file)
+	d.awaitSuccess("verify")
+	d.stop()
+
+	serve := []string{"serve", "--data-dir", dir, "--mysql-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}
+	export := []string{"export", "--data-dir", dir, "--file", "binlog.000001", "--out", "-"}
+	inspect, recovery := []string{"inspect", dir}, []string{"recover", "--data-dir", dir, "--" + recoverFlag}
+	m := &machine{t: t, dir: t.TempDir()}
+	refused := func(text string, flags ...string) {
+		t.Helper()
+		before := files(t, dir)
+		for _, command := range [][]string{serve, export, inspect, recovery} {
+			m.expect(m.run("", append(command, flags...)...), exitUsage, text)
+		}
+		if !maps.Equal(before, files(t, dir)) {
+			t.Fatalf("%q has changed the directory", flags)
+		}
+	}
+	public := next.Recipient().String()
+	refused(public[len(public)-8:] + ", but no key was given")
+	refused("but the given key is", "--data-key-file", keytest.Save(t, file+".old", old))
+	m.expect(m.run("", append(recovery, "--data-key-file", file)...), 0, "Done")
+	m.expect(m.run("", append(export, "--data-key-file", file)...), 0, string(binlogs["binlog.000001"][200:]))
+	settings := writeFile(t, "node.yaml", "data-key-file: "+file)
+	m.expect(m.run("", append(inspect, "--config", settings)...), 0, "directory format 2", "healthy")
+	if found := keytest.Grep(t, dir, "marked_account"); found != nil {
+		t.Errorf("plain text in %q", found)
+	}
+	if err := errors.Join(os.Remove(dir+"/datakeys"), os.Remove(dir+"/datakeys.copy")); err != nil {
+		t.Fatal(err)
+	}
+	refused("datakeys is missing", "--data-key-file", file)
+}
+
+// TestEncryptedJoin: a node waits for its key, and no machine joins it without one.
+func TestEncryptedJoin(t *testing.T) {
+	first, second := newMachine(t, "k1"), newMachine(t, "k2")
+	key, file := keytest.New(t), filepath.Join(t.TempDir(), "key")
+	first.refused("", exitUsage, "--data-key-command, cat", "init", "--data-key-command", "cat "+file)
+	first.setUp("", "init", "--reads", "--data-key-command", "cat "+keytest.Save(t, file, key))
+	token := first.token()
+	second.expect(second.run(token, second.args("join", first.api)...), exitUsage, "this node needs a key")
+	own := keytest.Save(t, file+"2", keytest.New(t))
+	second.insist(token, second.args("join", first.api, "--data-key-file", own)...)
+	written := files(t, second.dir)
+	if text := written["kingbus.yaml"]; !strings.Contains(text, own) || written["keys/reads.pw"] != "" {
+		t.Errorf("got a password file, or no key:\n%s", text)
+	}
+
+	first.daemon.kill()
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	d := &daemon{t: t, dir: first.path("data")}
+	cmd := kingbus(context.Background(), "serve", "--config", first.path("kingbus.yaml"), "--log-format", "json")
+	cmd.Stderr = &d.log
+	d.launch(cmd)
+	d.awaitLogged("waiting for the key of the data directory")
+	keytest.Save(t, file, key)
+	d.awaitLogged("ready")
+}
+
+func TestKeepInCluster(t *testing.T) {
+	for name, tc := range map[string]struct {
+		all             password.Passwords
+		ownFile, random bool
+	}{
+		"new account":     {random: true},
+		"account in use":  {all: password.Passwords{Users: []string{"a"}}},
+		"interrupted run": {all: password.Passwords{Rotated: map[string]password.Rotated{"a": {Current: "known"}}}},
+		"named file":      {ownFile: true},
+	} {
+		r := preparation{newPassword: true}
+		r.opts.Account = prepare.Login{User: "a", Password: "known"}
+		r.keepInCluster(tc.all, tc.ownFile)
+		random := r.opts.Account.Password != "known"
+		if random != tc.random || random != (len(r.created) == 1) || r.newPassword != tc.ownFile {
+			t.Errorf("%s: random %v, %d to store, file %v", name, random, len(r.created), r.newPassword)
+		}
+	}
+}

@@ -1,0 +1,105 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"kingbus/internal/health"
+)
+
+// Encryption describes a node that encrypts its data directory.
+type Encryption struct {
+	Node string `json:"node"`
+	// Keys are the abbreviated public keys. The private key of each one opens the directory.
+	Keys []string `json:"keys,omitempty"`
+	// PlainBytes is the size of the data from before the encryption that is still there.
+	PlainBytes int64 `json:"plain_bytes"`
+	// PasswordFiles are the files of the node that have a password as plain text.
+	PasswordFiles []string `json:"password_files,omitempty"`
+	// DerivedPassword means that a password for the MySQL servers follows from the peer secret.
+	DerivedPassword bool `json:"derived_password,omitempty"`
+	// KeyBesideData means that data-key-file is on the filesystem of the data directory.
+	KeyBesideData bool `json:"key_beside_data,omitempty"`
+	// Error is why the node cannot read its key again, or cannot complete a rotation.
+	Error string `json:"error,omitempty"`
+}
+
+// encryptionReason returns why all copies of the data should be encrypted, or "".
+func (c Cluster) encryptionReason() string {
+	switch s := c.Servers.Source.State; {
+	case s.On("binlog_encryption") || s.On("encrypt_binlog"):
+		return "the source encrypts its binlog"
+	case c.Servers.EncryptedTables || s.On("default_table_encryption") || s.On("innodb_encrypt_tables") ||
+		s.On("aria_encrypt_tables"):
+		return "the source encrypts tables"
+	case len(c.Encryption) > 0:
+		return "node " + c.Encryption[0].Node + " encrypts its data"
+	}
+	return ""
+}
+
+// encryption adds what is stored as plain text, if the site encrypts anything.
+func (f *findings) encryption(c Cluster) {
+	reason := c.encryptionReason()
+	if reason == "" {
+		return
+	}
+	var plain []string
+	for _, m := range c.Members {
+		if (m.Self || m.Up) && !slices.ContainsFunc(c.Encryption, func(e Encryption) bool { return e.Node == m.Name }) {
+			plain = append(plain, m.Name)
+		}
+	}
+	if len(plain) > 0 {
+		f.warn(health.Finding{
+			ID: "node_not_encrypted", Text: reason + ", but the rows are plain text on " + strings.Join(plain, ", "),
+			Next: "set data-key-file or data-key-command, and restart one node at a time: see docs/encryption.md",
+		})
+	}
+	if a := c.Archive; a != nil && a.Node != "" && a.Error == "" && !a.Encrypted {
+		f.warn(health.Finding{
+			ID: "archive_not_encrypted", Text: reason + ", but the rows are plain text in the archive",
+			Next: "set archive-identity-file on each node: see docs/archive.md",
+		})
+	}
+	if slices.ContainsFunc(c.Encryption, func(e Encryption) bool { return e.DerivedPassword }) {
+		f.warn(health.Finding{
+			ID: "derived_password", Command: "kingbus server rotate-password", Next: prepareLogin,
+			Text: "the password of the managing account follows from the peer secret, which is not encrypted",
+		})
+	}
+	for _, e := range c.Encryption {
+		f.encryptedNode(e)
+	}
+}
+
+func (f *findings) encryptedNode(e Encryption) {
+	if e.Error != "" {
+		f.warn(health.Finding{
+			ID: "data_key_fails", About: health.AboutNode, Name: e.Node, Brief: "may not start again",
+			Text: "it cannot use its data key: " + e.Error, Next: "fix that before the node restarts",
+		})
+	}
+	if e.KeyBesideData {
+		f.warn(health.Finding{
+			ID:   "data_key_beside_data",
+			Text: "the key of node " + e.Node + " is on the filesystem of its data, so a copy of that disk has both",
+			Next: "move data-key-file to another filesystem, or use data-key-command",
+		})
+	}
+	if e.PlainBytes > 0 {
+		f.warn(health.Finding{
+			ID:   "plain_data",
+			Text: fmt.Sprintf("node %s still has %d MiB from before its encryption", e.Node, (e.PlainBytes-1)>>20+1),
+			Next: "wait for the retention, or add a new node and remove this one: see docs/encryption.md",
+		})
+	}
+	if len(e.PasswordFiles) > 0 {
+		f.warn(health.Finding{
+			ID:   "password_file",
+			Text: "node " + e.Node + " has passwords as plain text in " + strings.Join(e.PasswordFiles, ", "),
+			Next: "let the cluster store the passwords, and then remove the files: see docs/encryption.md",
+		})
+	}
+}
