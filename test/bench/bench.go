@@ -51,6 +51,7 @@ func Phases() []Phase {
 		{"rejoin", "from the start of a killed source until `check` says yes", nil, (*bench).rejoin},
 		{"ingest", "store and serve transactions of 5 kB and of 1 MB", []string{smallSet, batchSet}, (*bench).ingest},
 		{"huge", "store and serve one transaction of 2 GB", []string{hugeSet}, (*bench).huge},
+		{"encryption", "commit, store and serve with a data key", []string{smallSet, batchSet}, (*bench).encryption},
 		{"archive", "ingest with an archive, and serve from it", []string{smallSet}, (*bench).archive},
 		{"reads", "read a table through kingbus", nil, (*bench).reads},
 		{"search", "search the binlog, and commit meanwhile", []string{smallSet}, (*bench).search},

@@ -35,7 +35,7 @@ func (b *bench) huge(ctx context.Context) error { return b.storeAndServe(ctx, hu
 func (b *bench) storeAndServe(ctx context.Context, set string) error {
 	return b.withSource(ctx, set, func(src *origin) error {
 		all := []func() error{
-			func() error { return b.oneNode(ctx, src) },
+			func() error { return b.oneNode(ctx, src, set) },
 			func() error { return b.serve(ctx, set+", served by the source", src.addr(), src.pid, src) },
 			func() error { return b.mysqlbinlog(ctx, src) },
 		}
@@ -49,23 +49,24 @@ func (b *bench) storeAndServe(ctx context.Context, set string) error {
 	})
 }
 
-// oneNode lets an empty node store a set, and serve it at once.
-func (b *bench) oneNode(ctx context.Context, src *origin) (err error) {
+// oneNode lets an empty node store a set, and serve it at once. name begins the names of the figures.
+func (b *bench) oneNode(ctx context.Context, src *origin, name string, args ...string) (err error) {
 	k, err := b.newKingbus()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, k.discard()) }()
+	k.args = args
 	b.memory.take()
 	f, err := b.ingestInto(ctx, k, src)
 	if err != nil {
 		return err
 	}
-	b.recordFlow(src.name+", one node", f)
-	if err := b.serve(ctx, src.name+", served by kingbus", k.mysql, k.pid(), src); err != nil {
+	b.recordFlow(name+", one node", f)
+	if err := b.serve(ctx, name+", served by kingbus", k.mysql, k.pid(), src); err != nil {
 		return err
 	}
-	b.figures.add(src.name+", memory of kingbus", megabytes, b.memory.take())
+	b.figures.add(name+", memory of kingbus", megabytes, b.memory.take())
 	return nil
 }
 

@@ -11,14 +11,18 @@ import (
 // compares no semi-sync, a stock replica, two processes that only write and sync (bare.go), one node
 // of kingbus, three, and three with the set-up of docs/production.md.
 func (b *bench) semiSync(ctx context.Context) error {
-	all := []*arrangement{
+	return b.latencies(ctx, []*arrangement{
 		{name: "asynchronous"},
 		{name: "stock replica", attach: b.withStock},
 		{name: "bare pair", attach: b.withBare(2, withoutTLS)},
 		{name: "one node", attach: b.withNodes(1, nil)},
 		{name: "three nodes", attach: b.withNodes(3, nil)},
 		{name: "production", attach: b.withProduction},
-	}
+	})
+}
+
+// latencies records the latency of commits with each arrangement.
+func (b *bench) latencies(ctx context.Context, all []*arrangement) error {
 	return b.arranged(ctx, all, func() error {
 		for range b.cfg.Runs {
 			took, err := b.takeTurns(ctx, all)

@@ -64,13 +64,13 @@ func (b *bench) arrange(ctx context.Context, a *arrangement) (err error) {
 }
 
 // withNodes returns the attach function for a cluster of kingbus. via may be nil.
-func (b *bench) withNodes(n int, via *relays) func(context.Context, *arrangement) error {
+func (b *bench) withNodes(n int, via *relays, args ...string) func(context.Context, *arrangement) error {
 	return func(ctx context.Context, a *arrangement) error {
 		source, err := via.to(a.source.Addr())
 		if err != nil {
 			return err
 		}
-		if a.nodes, err = b.newClusterVia(via, n); err != nil {
+		if a.nodes, err = b.newClusterVia(via, n, args...); err != nil {
 			return err
 		}
 		return a.nodes.start(ctx, source)
