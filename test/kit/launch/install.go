@@ -12,6 +12,7 @@ type Machine struct {
 	Name    string
 	Config  string // the settings file to write
 	DataDir string
+	Flags   []string // more flags for its init or join
 
 	MySQL, Admin, Peer, Primary string // host:port
 
@@ -45,6 +46,7 @@ func Install(machines []Machine, initFlags ...string) error {
 func (m Machine) install(token string, args ...string) error {
 	args = append(args, "--no-start", "--host", "127.0.0.1", "--node-name", m.Name, "--data-dir", m.DataDir,
 		"--mysql-listen", m.MySQL, "--admin-listen", m.Admin, "--peer-listen", m.Peer, "--primary-listen", m.Primary)
+	args = append(args, m.Flags...)
 	if _, err := m.Run(token, args...); err != nil {
 		return err
 	}

@@ -15,8 +15,17 @@ import (
 // node has a PrimaryListen. The cluster has no source yet.
 func NewInstalledCluster(t *testing.T, dir string, initFlags ...string) *Cluster {
 	t.Helper()
+	return NewInstalledClusterWith(t, dir, nil, initFlags...)
+}
+
+// NewInstalledClusterWith also gives each node flags of its own, by name.
+func NewInstalledClusterWith(t *testing.T, dir string, own map[string][]string, initFlags ...string) *Cluster {
+	t.Helper()
 	c := &Cluster{T: t, Dir: dir, Nodes: map[string]*Node{}}
 	machines := []launch.Machine{c.machine("n1"), c.machine("n2"), c.machine("n3")}
+	for i := range machines {
+		machines[i].Flags = own[machines[i].Name]
+	}
 	if err := launch.Install(machines, initFlags...); err != nil {
 		t.Fatal(err)
 	}
