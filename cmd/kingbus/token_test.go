@@ -31,8 +31,8 @@ func TestTokens(t *testing.T) {
 	k1.expect(k1.insist("", "events"), 0, "token ann added", "shared tokens: (not set) -> off", "by: token ann from")
 	k2.setUp(k1.token(), "join", k1.api)
 
+	k1.daemon.stop()
 	k2.daemon.kill()
-	k1.daemon.kill()
 	file := k1.path("audit.log")
 	settings := append(read(t, k1.path("kingbus.yaml")), "\naudit-log: "+file+"\n"...)
 	if err := os.WriteFile(k1.path("kingbus.yaml"), settings, 0o600); err != nil {

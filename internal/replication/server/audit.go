@@ -34,6 +34,12 @@ func (c *session) beginAction(name string) *logging.Action {
 	return c.server.cfg.Audit.Begin(name, client, "session", c.ws.ID)
 }
 
+// beginCommand is beginAction for an action that endAction ends.
+func (c *session) beginCommand(name string) *logging.Action {
+	c.trail.refusal = nil
+	return c.beginAction(name)
+}
+
 // endAction ends an action with the error that the client got, or else with result.
 func (c *session) endAction(action *logging.Action, result logging.Result) {
 	if refusal := c.trail.refusal; refusal != nil {
@@ -101,8 +107,7 @@ func (c *session) runAudited(ctx context.Context, st sql.Statement, begin newRes
 		return c.runHere(ctx, st, begin)
 	}
 	verb, names := c.subjectOf(st)
-	action, result := c.beginAction(verb), logging.Interrupted
-	c.trail.refusal = nil
+	action, result := c.beginCommand(verb), logging.Interrupted
 	defer func() { c.endAction(action, result) }()
 	err := c.runHere(ctx, st, begin)
 	if err == nil {
@@ -209,7 +214,7 @@ func (c *session) auditRead(read readonly.Statement, refusal error) {
 
 // auditDump begins the action of a dump, and returns the function that ends it.
 func (c *session) auditDump() (end func()) {
-	c.trail.dump, c.trail.refusal = c.beginAction("dump"), nil
+	c.trail.dump = c.beginCommand("dump")
 	return func() {
 		if sent := c.status().Sent; sent.File != "" {
 			c.trail.dump.Set("end", sent.String())

@@ -167,6 +167,8 @@ func testAuditOfRefusals(t *testing.T) {
 	log.Want(t, "SHOW BINLOG EVENTS", "result=denied", "code=1227")
 	packets(t, c, dumpPayload("", 4, flagNonBlock, 9))
 	log.Want(t, "action=dump", "result=denied", "code=1227")
+	packets(t, c, []byte{wire.ComProcessKill, 1, 0, 0, 0})
+	log.Want(t, "action=KILL", "result=denied")
 }
 
 // TestAuditOfForwardedReads: each way to a table is in the sum of its session.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/budget"
+	"kingbus/internal/base/logging"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/sql"
@@ -258,6 +259,7 @@ func (c *session) command(ctx context.Context, cmd byte, payload []byte) (again 
 		if len(payload) != 4 {
 			return true, c.ws.WriteError(errMalformedPacket)
 		}
+		defer c.endAction(c.beginCommand("KILL"), logging.OK)
 		return true, c.answer(c.killOther(uint64(binary.LittleEndian.Uint32(payload)), false))
 	case wire.ComResetConnection:
 		c.reads.Reset()
