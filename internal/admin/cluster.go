@@ -29,7 +29,8 @@ func (s *Server) addNode(ctx context.Context, _ *http.Request, n api.NewNode) (s
 		return "", fail(api.CodeBadRequest, `the body must be {"name": "NAME", "address": "HOST:PORT"}`)
 	}
 	if joins := callerOf(ctx).joins; joins != "" && joins != n.Name {
-		return "", NewError(api.CodeForbidden, "this join token may add only "+joins, "run `kingbus node add` on a node")
+		return "", NewError(api.CodeForbidden, "this join token may add only "+joins,
+			"run `kingbus node add` on a node")
 	}
 	return fmt.Sprintf("add %s at %s", n.Name, n.Address), s.cfg.Group.Add(ctx, n.Name, n.Address)
 }

@@ -46,8 +46,11 @@ type Record struct {
 // SlotPrefix is the prefix of the keys of slots. The name of the slot follows it.
 const SlotPrefix = "slots/"
 
-// TokenPrefix is the prefix of the keys of named tokens. SharedTokensKey says which shared tokens are valid.
-const TokenPrefix, SharedTokensKey = "api-token/", "shared-tokens"
+// TokenPrefix is the prefix of the keys of named tokens.
+const TokenPrefix = "api-token/"
+
+// SharedTokensKey is the setting that says which shared tokens are valid.
+const SharedTokensKey = "shared-tokens"
 
 // RewindFilePrefix is the prefix of the only settings with row values. The archive does not get them.
 const RewindFilePrefix = "rewind-file/"
