@@ -49,7 +49,8 @@ func loginAdvice(ctx context.Context, c *client, change api.UserChange, user, ho
 		case u.User != user || !strings.EqualFold(u.Host, host):
 		case u.ReadsUser != "":
 			return "Run the output of `kingbus user reads-sql " + name + "` at the source, and then `kingbus check`."
-		case u.Tables != nil && (slices.Contains(u.Privileges, "SELECT") || slices.Contains(u.Privileges, "REFERENCES")):
+		case u.Tables == nil:
+		case slices.Contains(u.Privileges, "SELECT"), slices.Contains(u.Privileges, "REFERENCES"):
 			return "To read tables, it needs its own MySQL login: run `kingbus user alter " + name +
 				" --reads-user USER`."
 		}

@@ -22,6 +22,9 @@ func (s *Server) acceptFinding(
 	if err != nil {
 		return nil, "", err
 	}
+	if ask.ID == health.PartialReplica {
+		return s.removeMark(ctx, servers.Partial, ask.Server)
+	}
 	var found health.Findings
 	var fixed error
 	for _, server := range append([]check.Server{servers.Source}, servers.Replicas...) {
@@ -41,4 +44,17 @@ func (s *Server) acceptFinding(
 		return nil, "", cmp.Or(fixed, error(&failure{api.CodeNotFound, none, "`kingbus check` shows the findings"}))
 	}
 	return found, "accept the finding " + ask.ID, s.cfg.Servers.Accept(ctx, found)
+}
+
+// removeMark removes the mark of one partial replica. It needs the name, because that cannot be revoked.
+func (s *Server) removeMark(ctx context.Context, marks health.Findings, name string) (health.Findings, string, error) {
+	for _, f := range marks {
+		if f.Server == name {
+			f.Acceptable, f.Accepted = true, true
+			found := health.Findings{f}
+			return found, "accept the finding " + f.ID + " of " + name, s.cfg.Servers.Accept(ctx, found)
+		}
+	}
+	return nil, "", NewError(api.CodeNotFound, fmt.Sprintf("no partial replica has the name %.80q", name),
+		"name one of those that `kingbus check` shows")
 }

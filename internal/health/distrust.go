@@ -18,7 +18,25 @@ type Distrust struct {
 	Crash string
 	// NonTransactional names tables that its crash as the source may have left half changed, or is "".
 	NonTransactional string
+	// Partial is zero unless it has replicated with table grants.
+	Partial Partial
 }
+
+// Partial identifies the mark of a server that has replicated with the table grants of a user.
+type Partial struct{ ID, User string }
+
+// Finding returns the finding for the mark.
+func (p Partial) Finding(name string) Finding {
+	f := Finding{
+		ID: PartialReplica, Server: name, Detail: p.ID,
+		Text: "it has replicated with the table grants of " + p.User + ", so it may lack rows whose GTIDs it has",
+	}
+	f.Next = "`kingbus server rejoin " + input.Shell(name) + " --rebuild` gives a managed MySQL all data. " +
+		"If you have replaced its data yourself, run `" + f.AcceptCommand() + "`"
+	return f
+}
+
+func partialReplica(c *Case) Findings { return when(c.Partial.ID != "", c.Partial.Finding(c.Name)) }
 
 // Gate returns the reasons that block a use of a server: BlocksReads, BlocksFollowing or BlocksBackup.
 func (d Distrust) Gate(use Effect, name string, maria bool) (all Findings) {

@@ -85,7 +85,8 @@ func (f Finding) Line() string {
 	if f.Next != "" {
 		line += " (" + f.Next + ")"
 	}
-	if f.Acceptable && f.Has(BlocksSwitchover|BlocksCopy) && f.ID != CrashedUnsynced { // its Next has the command
+	named := f.ID == CrashedUnsynced || f.ID == PartialReplica // its Next has the command
+	if f.Acceptable && f.Has(BlocksSwitchover|BlocksCopy) && !named {
 		line += ". If that is intended, run `" + f.AcceptCommand() + "`"
 	}
 	return line

@@ -26,7 +26,7 @@ func OnlyForCandidates(id string) bool {
 		"other_binlog_filter", "binlog_format", "binlog_row_image", "binlog_row_metadata", "binlog_row_value_options",
 		"binlog_expire_logs_seconds", "binlog_error_action", "sync_binlog", "innodb_flush_log_at_trx_commit",
 		"other_settings", "refuses_writes", SemiSyncPlugin, ServerLocked, "events_stay_disabled",
-		"lower_limits", NoAccount, "other_accounts", "accounts_not_compared", NewerVersion,
+		"lower_limits", NoAccount, "other_accounts", "accounts_not_compared", NewerVersion, PartialReplica,
 	}, id)
 }
 

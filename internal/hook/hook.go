@@ -337,3 +337,12 @@ type Sending struct {
 	// events before transactions without a GTID that MySQL writes since 5.7.
 	Begins bool
 }
+
+// Claim is what a client says about itself in a dump. Only User is verified.
+type Claim struct {
+	User     string
+	UUID     string // "" for a MariaDB
+	ServerID uint32
+	// Server means that it behaves like a MySQL or MariaDB server, and not like a tool.
+	Server bool
+}

@@ -18,6 +18,7 @@ import (
 
 // inspect implements admin.Config.Inspect.
 func (n *Node) inspect(ctx context.Context) (servers check.Servers, err error) {
+	defer func() { servers.Partial = n.roster.Now().PartialFindings() }()
 	f := n.following.Load()
 	if f.source.Addr() == "" {
 		return servers, nil

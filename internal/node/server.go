@@ -71,6 +71,7 @@ func (n *Node) startServer() error {
 		Flush:           n.flushSource,
 		Source:          n.lookAtSource,
 		Promotes:        n.servers.Promotes,
+		AdmitPartial:    n.servers.AdmitPartial,
 		Vouch:           n.witness.Vouch,
 		Status:          n.statusVariables,
 		Replication:     n.replication,

@@ -24,6 +24,9 @@ func (f *findings) donors(c Cluster) {
 	method := health.Backup{Handed: stored.Method == backups.Handed, Plain: !c.Archive.Encrypted}
 	var all []donor
 	for _, s := range append([]Server{c.Servers.Source}, c.Servers.Replicas...) {
+		if s.Findings.Contains(health.PartialReplica) {
+			continue
+		}
 		d := donor{Server: s}
 		if s.Error == "" {
 			if d.refusals = health.OfDonor(health.Case{State: s.State, Name: s.Name}, method); len(d.refusals) == 0 {

@@ -33,6 +33,7 @@ type Grantee struct {
 
 // grants adds the findings about table grants and logins for reads.
 func (f *findings) grants(s Servers) {
+	f.marks(s)
 	var partial []string
 	for _, a := range s.Grants.Accounts {
 		f.readsLogin(a)
@@ -44,7 +45,8 @@ func (f *findings) grants(s Servers) {
 	if err := s.Grants.KeysErr; err != nil {
 		f.warn(health.Finding{
 			ID: "hidden_parents", Goals: goals(health.CDC), Unknown: true,
-			Text: "it is unknown whether granted tables have foreign keys to hidden ones: " + verdict.Plain(err.Error()),
+			Text: "it is unknown whether granted tables have foreign keys to hidden ones: " +
+				verdict.Plain(err.Error()),
 			Next: "check again. An account of kingbus needs REFERENCES ON *.* at the source",
 		})
 	}
@@ -56,6 +58,18 @@ func (f *findings) grants(s Servers) {
 					"table grants: " + firstOf(partial, ", "),
 				Next: "set binlog_format to ROW, and let the applications connect again",
 			})
+		}
+	}
+}
+
+// marks lists the partial replicas that have no such finding of their own.
+func (f *findings) marks(s Servers) {
+	for _, mark := range s.Partial {
+		said := func(r Server) bool { return r.Name == mark.Server && r.Findings.Contains(mark.ID) }
+		if !slices.ContainsFunc(s.Replicas, said) {
+			mark.Effects, mark.Goals = health.Remark, goals(health.Failover)
+			mark.Next = "if it no longer exists, or has got all data since, run `" + mark.AcceptCommand() + "`"
+			f.warn(mark)
 		}
 	}
 }

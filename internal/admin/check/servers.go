@@ -36,6 +36,8 @@ type Servers struct {
 	Grants      Grants
 	// EncryptedTables means that the source has shown an encrypted table.
 	EncryptedTables bool
+	// Partial has a finding for each mark of a partial replica, also if its server is down or not managed.
+	Partial health.Findings
 }
 
 // Target is a server to inspect.

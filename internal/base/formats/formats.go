@@ -125,6 +125,7 @@ func settings() []Record {
 		{Setting, RewindFilePrefix, Rewind, nil, "the transactions of a rewind, as a binlog file in gzip"},
 		{Setting, "rewound", Rewind, nil, "the GTIDs that rewinds have removed"},
 		{Setting, UnsyncedKey, SkippedSyncs, nil, "the servers that skip syncs, or have restarted meanwhile"},
+		{Setting, PartialKey, 8, nil, "the servers that have replicated with table grants"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{
 			Setting, "histories", Histories,
@@ -137,6 +138,9 @@ func settings() []Record {
 
 // UnsyncedKey is the setting with the servers that skip syncs. The archive has a copy, for backups.
 const UnsyncedKey = "unsynced"
+
+// PartialKey is the setting with the marks of partial replicas. The archive has a copy, for backups.
+const PartialKey = "partial"
 
 // NeedsKey is the setting that ends the ranges of earlier backups. The archive has a copy, for their list.
 const NeedsKey = "replay-needs"

@@ -39,15 +39,16 @@ type Listed struct {
 	Upgrade []string `json:"upgrade,omitempty"`
 	// Stale is why a server that replicates should get no reads, or "". Only Roles sets it.
 	Stale string `json:"-"`
-	// Inconsistent means that its GTIDs may not describe its data, because of a rewind, or of a restart without
-	// syncs. It must get no reads.
+	// Inconsistent means that its GTIDs may not describe its data, because of a rewind, table grants, or a restart
+	// without syncs. It must get no reads.
 	Inconsistent bool `json:"inconsistent,omitempty"`
 
-	login mysqlctl.Server // with the password
-	state instance.State
-	node  source.Node // zero for a MySQL
-	seen  roster.Observed
-	err   error
+	login   mysqlctl.Server // with the password
+	state   instance.State
+	node    source.Node // zero for a MySQL
+	seen    roster.Observed
+	partial health.Partial
+	err     error
 }
 
 // Read returns all that the server has shown.
@@ -190,6 +191,7 @@ func (r Reader) Look(ctx context.Context, s mysqlctl.Server, parts instance.Part
 	if l.Source { // whatever it has lost, its data are the truth now
 		seen.Crash = ""
 	}
+	l.partial = r.fleet.Now().Partial(s.UUID).Reason()
 	l.Inconsistent = r.fleet.Now().Gate(health.BlocksReads, s, seen) != nil
 	l.State, l.Lacks, l.Errant = mysqlctl.Shown(st), st.Lacks(now.WithImported()), st.Errant(now.WithImported())
 	return l

@@ -50,6 +50,8 @@ func chooseWritable(list []Listed, followed source.Node, linked bool) (name, why
 		case l.State == nil || l.State.ReadOnly || l.State.Replicating && !l.Source:
 		case l.seen.Crash != "" && !l.Source:
 			reasons = append(reasons, l.Name+": "+health.Crashed(l.Name, l.seen.Crash, l.Maria()).Line())
+		case l.partial.ID != "" && !l.Source:
+			reasons = append(reasons, l.Name+": "+l.partial.Finding(l.Name).Line())
 		case l.Inconsistent:
 		case l.state.Member.CutOff:
 			reasons = append(reasons, l.Name+": it is cut off from the majority of its cluster")

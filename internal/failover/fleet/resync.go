@@ -86,18 +86,26 @@ func (f *Fleet) ResyncNow(ctx context.Context, s mysqlctl.Server) error {
 	return f.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return f.Resync(ctx, c, s) })
 }
 
-// NoteCopy adds a rebuild to the record of its server, if that has one. copied are the transactions of the donor.
+// NoteCopy adds a rebuild to the records of its server, if that has any. copied are the transactions of the donor.
 func (f *Fleet) NoteCopy(ctx context.Context, s mysqlctl.Server, copied gtid.Set) error {
 	u, found := f.Now().Unsynced(s.UUID)
-	if !found {
+	p := f.Now().Partial(s.UUID)
+	if !found && p.ID == "" {
 		return nil
 	}
 	return f.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		started, err := c.StartTime(ctx)
-		if err != nil || started == u.CopyStarted { // the copy may be running
-			return err
+		if err == nil && found && started != u.CopyStarted { // otherwise, the copy may be running
+			u.Copy, u.CopyStarted = copied.Line(), started
+			err = f.Store.SwapUnsynced(ctx, u, u)
 		}
-		u.Copy, u.CopyStarted = copied.Line(), started
-		return f.Store.SwapUnsynced(ctx, u, u)
+		if err == nil && p.ID != "" && started != p.CopyStarted {
+			p.Copy, p.CopyStarted = copied.Line(), started
+			// Its next dump would replace the mark.
+			if _, err = c.Exec(ctx, "STOP REPLICA"); err == nil {
+				err = f.Store.SwapPartial(ctx, p, p)
+			}
+		}
+		return err
 	})
 }

@@ -76,8 +76,9 @@ func (l *leaving) checkRewinds(ctx context.Context) error {
 	names, err := l.Cluster.Inconsistent(ctx)
 	for _, name := range names {
 		if name != l.Source && !slices.Contains(l.Skip, name) {
-			return fmt.Errorf("%s: its data may not match its GTIDs, because of a rewind or a restart without syncs: "+
-				"run `%s` first. Or leave it as it is, with --skip %[1]s", name, command("server", "rejoin", name))
+			return fmt.Errorf("%s: its data may not match its GTIDs, because of table grants, a rewind or a restart "+
+				"without syncs: run `%s` first. Or leave it as it is, with --skip %[1]s", name,
+				command("server", "rejoin", name))
 		}
 	}
 	return err

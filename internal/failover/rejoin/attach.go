@@ -152,6 +152,9 @@ func (j *Rejoiner) AttachServer(
 		if err := j.fleet.Resync(ctx, c, server); err != nil {
 			return err
 		}
+		if err := j.fleet.Unmark(ctx, c, server); err != nil {
+			return err
+		}
 		if refusal := roster.RewoundIn(now(), st.Executed); refusal != nil {
 			return roster.CopyAdvice(server.Name, c.MariaDB(), errors.New(refusal.Reason))
 		}

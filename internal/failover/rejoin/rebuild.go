@@ -141,8 +141,11 @@ func (j *Rejoiner) planCopy(ctx context.Context, name string, lose *gtid.Set, ow
 	}
 	r, done := j.fleet.Asking(fleet.CheckTime)
 	defer done()
+	partial := false
 	err = r.On(ctx, p.to, func(c mysqlctl.Conn) (err error) {
-		p.copying, err = c.Copying(ctx)
+		if p.copying, err = c.Copying(ctx); err == nil {
+			partial, err = fleet.StillPartial(ctx, c, j.fleet.Now().Partial(p.to.UUID))
+		}
 		return err
 	})
 	if err != nil {
@@ -159,8 +162,7 @@ func (j *Rejoiner) planCopy(ctx context.Context, name string, lose *gtid.Set, ow
 		return p, fmt.Errorf("%s: %w", name, err)
 	}
 	p.Done = !p.copying && to.Read().Errant(now.WithImported()).IsEmpty() &&
-		!fleet.NeedsCopy(now, to.Read().Executed) && to.Observed().Crash == "" &&
-
+		!fleet.NeedsCopy(now, to.Read().Executed) && to.Observed().Crash == "" && !partial &&
 		(!barred || replacedBy(rewind, to.Read(), now))
 	if p.Done {
 		return p, nil

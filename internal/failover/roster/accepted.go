@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/health"
 	"kingbus/internal/raftlog/meta"
 )
@@ -19,15 +20,20 @@ var ErrNotAccepted = errors.New("no such finding is accepted")
 // Accepted returns the findings that operators have accepted.
 func (s *Store) Accepted() health.Accepted { return s.Now().Accepted }
 
-// Accept accepts findings. Those of an unverified copy and of a crash end, because the next one is another matter.
+// Accept accepts findings. Those of an unverified copy, a crash and a partial replica end, because the next one is
+// another matter.
 func (s *Store) Accept(ctx context.Context, findings health.Findings) error {
 	return s.Update(ctx, func(now *Roster) (Change, error) {
 		all, values := slices.Clone(now.Accepted), Change{}
 		if err := acceptCrashes(now, findings, values); err != nil {
 			return nil, err
 		}
+		var marks []string
 		for _, f := range findings {
 			switch {
+			case f.ID == health.PartialReplica:
+				marks = append(marks, f.Detail)
+				values[formats.PartialKey] = now.partialWithout(marks)
 			case f.ID == health.UnverifiedCopy:
 				values[UnverifiedPrefix+f.Server] = nil
 			case f.ID == health.CrashedTables:

@@ -94,6 +94,7 @@ var clusterKeys = map[string]func(*Roster, []byte){
 	ShutOutKey:          func(r *Roster, v []byte) { lenient(v, &r.ShutOut) },
 	NodesKey:            func(r *Roster, v []byte) { lenient(v, &r.Nodes) },
 	formats.UnsyncedKey: func(r *Roster, v []byte) { lenient(v, &r.unsynced) },
+	formats.PartialKey:  func(r *Roster, v []byte) { lenient(v, &r.partial) },
 	rewindPrefix: func(r *Roster, v []byte) {
 		var w RewindRecord
 		if err := meta.Decode(v, &w); err != nil {
@@ -104,7 +105,7 @@ var clusterKeys = map[string]func(*Roster, []byte){
 }
 
 // lastingKeys are about data, so they outlast the loss of all servers.
-var lastingKeys = []string{acceptedKey, formats.UnsyncedKey}
+var lastingKeys = []string{acceptedKey, formats.UnsyncedKey, formats.PartialKey}
 
 // lenient decodes a value whose unknown fields do not matter. A malformed value counts as missing.
 func lenient(value []byte, into any) { _ = json.Unmarshal(value, into) }

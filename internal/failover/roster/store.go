@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"slices"
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -51,9 +50,7 @@ func (s *Store) Servers() ([]mysqlctl.Server, error) { return s.Now().Servers() 
 func (s *Store) Server(name string) (mysqlctl.Server, error) { return s.Now().Server(name) }
 
 // Knows reports whether a managed server has a UUID.
-func (s *Store) Knows(uuid string) bool {
-	return slices.ContainsFunc(s.Now().servers, func(s mysqlctl.Server) bool { return strings.EqualFold(s.UUID, uuid) })
-}
+func (s *Store) Knows(uuid string) bool { return len(s.Now().WithUUID(uuid)) > 0 }
 
 // Switch returns the current or last switch, or nil if there was none.
 func (s *Store) Switch() (*Switch, error) { return s.Now().Switch() }

@@ -26,6 +26,9 @@ var distrusted = map[string]func(*fakeCluster, *fake) map[string]json.RawMessage
 		record := roster.Unsynced{ID: "a", UUID: s.UUID, Started: fakeStart - 1}
 		return map[string]json.RawMessage{formats.UnsyncedKey: meta.Encode([]roster.Unsynced{record})}
 	},
+	"table grants": func(_ *fakeCluster, s *fake) map[string]json.RawMessage {
+		return map[string]json.RawMessage{formats.PartialKey: meta.Encode([]roster.Partial{{ID: "a", UUID: s.UUID}})}
+	},
 	"rewound GTIDs": func(c *fakeCluster, _ *fake) map[string]json.RawMessage {
 		proof, _ := gtid.ParseSet(uuidTwo + ":1")
 		value := c.status.Rewinds.With(history.Rewound{GTIDs: c.status.Executed, Proof: proof, History: 1})
@@ -40,6 +43,7 @@ func TestGate(t *testing.T) {
 		"none":                  "",
 		"unfinished rewind":     "candidate donor balancer promoted reads change",
 		"restart without syncs": "candidate donor balancer promoted reads change",
+		"table grants":          "candidate donor balancer promoted reads change",
 		"rewound GTIDs":         "candidate donor balancer promoted reads change",
 	} {
 		runBubble(t, reason, func(t *testing.T) {

@@ -27,6 +27,7 @@ func (c *creation) copyServer(ctx context.Context) error {
 	if err = errors.Join(err, c.closeArchive()); err != nil {
 		return err
 	}
+	c.uuid = d.state.UUID
 	c.before, c.manifest.Server.Name, c.details.Variables = d.state.Executed, d.Name, d.changed
 	c.server.Options = inheritedOf(d.state.Variables)
 	c.server.Plugins, c.server.RollBack = d.plugins, d.state.MariaDB()

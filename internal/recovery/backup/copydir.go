@@ -67,7 +67,11 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	if err := scratch.NeedSpace(dir, 256<<20); err != nil { // for a new redo log
 		return err
 	}
-	if err := c.awaitArchive(ctx, func(*Archive) error { return nil }); err != nil { // shows a wrong key
+	identity, _ := os.ReadFile(filepath.Join(dir, "auto.cnf")) // not each copy has one
+	_, uuid, _ := strings.Cut(string(identity), "server-uuid=")
+	c.uuid = strings.TrimSpace(uuid)
+	// This also shows a wrong key.
+	if err := c.awaitArchive(ctx, func(a *Archive) error { return a.checkWhole(ctx, c.uuid) }); err != nil {
 		return err
 	}
 	maps.Copy(h.options, c.Options)

@@ -55,6 +55,8 @@ type creation struct {
 	work    *scratch.Dir
 	// server describes the scratch server on the copy.
 	server scratch.Config
+	// uuid is that of the copied server, or "" if it is unknown.
+	uuid string
 	// before are transactions that the copy must have. told is the position of a MariaDB copy.
 	before gtid.Set
 	told   gtid.Set
@@ -154,7 +156,9 @@ func (c *creation) read(ctx context.Context) (err error) {
 	}
 	var fit restore.Fit
 	err = c.awaitArchive(ctx, func(a *Archive) (err error) {
-		fit, err = a.Fit(ctx, set, c.History)
+		if fit, err = a.Fit(ctx, set, c.History); err == nil {
+			err = a.checkWhole(ctx, c.uuid)
+		}
 		return err
 	})
 	if err == nil && !fit.Exact {

@@ -164,6 +164,21 @@ func (a *Archive) trusts(ctx context.Context, st instance.State, now stream.Stat
 	return nil
 }
 
+// checkWhole returns an error for the copy of a partial replica. It can have become one during the copy.
+func (a *Archive) checkWhole(ctx context.Context, uuid string) error {
+	if uuid == "" {
+		return nil
+	}
+	state, err := a.state(ctx)
+	if err != nil && !errors.Is(err, archive.ErrNoState) {
+		return err
+	}
+	if mark := roster.Read(meta.Settings{Values: state.Settings}).Partial(uuid); mark.ID != "" {
+		return fmt.Errorf("%s: %s. Copy another server", uuid, mark.Reason().Finding(uuid).Text)
+	}
+	return nil
+}
+
 // compareDonor returns nil if a copy of the donor would have a place in the archive. It then sets c.History
 // if the donor shows that.
 func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error {

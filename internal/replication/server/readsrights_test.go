@@ -15,8 +15,7 @@ func TestReadsRights(t *testing.T) {
 	account := func(t *testing.T, name string) *wire.Client {
 		t.Helper()
 		for _, sql := range []string{
-			"CREATE USER " + name + " IDENTIFIED BY 'p'",
-			"GRANT SELECT, RELOAD, LOCK TABLES ON *.* TO " + name,
+			"CREATE USER " + name + " IDENTIFIED BY 'p'", "GRANT SELECT, RELOAD, LOCK TABLES ON *.* TO " + name,
 		} {
 			if got := says(t, root, sql); got != "OK" {
 				t.Fatalf("%s: %s", sql, got)
@@ -60,6 +59,7 @@ func TestReadsRights(t *testing.T) {
 		steps(t, root, "DROP USER dropped")
 		writes(t)
 	})
+	t.Run("table grants", func(t *testing.T) { r.ownLogin(t, root, account(t, "part")) })
 	t.Run("writing view", func(t *testing.T) {
 		exec(t, r.inst, `SET sql_log_bin = 0; USE shop;
 			CREATE FUNCTION w() RETURNS INT DETERMINISTIC MODIFIES SQL DATA

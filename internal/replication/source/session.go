@@ -164,6 +164,14 @@ func (s *session) prepareOther(ctx context.Context, f *facts, here standing) err
 	if !here.other(f) {
 		return nil
 	}
+	if s.cfg.Partial != nil && s.cfg.Partial(f.id()) {
+		return &Problem{
+			Kind: KindOtherSource, At: here.at,
+			Reason: "this server has replicated with table grants, so it may lack rows whose GTIDs it has",
+			Action: "follow another server. If this one has got all data since, `kingbus check` shows how to remove " +
+				"its mark",
+		}
+	}
 	if err := s.checkRenamed(ctx, f, here); err != nil {
 		return err
 	}

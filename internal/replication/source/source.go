@@ -72,6 +72,8 @@ type Config struct {
 	Stored Stored
 	// Managed reports whether a server has had this identity since it became a managed one. It may be nil.
 	Managed func(uuid string) bool
+	// Partial reports whether a server has replicated with table grants. It may be nil.
+	Partial func(uuid string) bool
 	// SkipFiles is stream.Stream.SkipFiles. It may be nil.
 	SkipFiles func(ctx context.Context) error
 

@@ -30,12 +30,15 @@ func TestRotateAndLeave(t *testing.T) {
 	rotateAndLeave(t, mysqltest.Options{Persist: true, Own: true})
 }
 
-func TestRotateAndLeaveMariaDB(t *testing.T) {
-	rotateAndLeave(t, mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{
+func TestRotateAndLeaveMariaDB(t *testing.T) { rotateAndLeave(t, guardedMaria()) }
+
+// guardedMaria returns the options of a MariaDB that prepare accepts as it is.
+func guardedMaria() mysqltest.Options {
+	return mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: []string{
 		"--log-slave-updates", "--read-only", "--rpl-semi-sync-master-enabled", "--sync-binlog=1",
 		"--rpl-semi-sync-master-timeout=4294967295", "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
 		"--innodb-flush-log-at-trx-commit=1",
-	}})
+	}}
 }
 
 func rotateAndLeave(t *testing.T, o mysqltest.Options) {
@@ -58,6 +61,10 @@ func rotateAndLeave(t *testing.T, o mysqltest.Options) {
 	l.book.AwaitNext()
 	l.must("server", "rejoin", "db2")
 	l.must("server", "rejoin", "db3")
+	addTool(t, l.node, l.db1, "d.t")
+	for _, inst := range all {
+		rig.AwaitValue(t, inst, "SELECT COUNT(*) FROM mysql.tables_priv WHERE user = 'cdc_reads'", "1")
+	}
 	l.delay(3600)
 	l.must("config", "set", "failover=auto")
 	l.awaitProtected()
@@ -130,6 +137,7 @@ func (l *lifetime) rotate() {
 		l.accepts(inst, "kingbus_admin", old, false)
 		l.accepts(inst, "kingbus_admin", next, true)
 		l.accepts(inst, "kingbus_reads", "r3ads", false)
+		l.accepts(inst, "cdc_reads", rig.Password, false)
 	}
 	if !l.maria {
 		rig.AwaitValue(l.T, l.db3, "SELECT @@super_read_only", "1")
@@ -140,6 +148,7 @@ func (l *lifetime) rotate() {
 	l.node.Await("it forwards reads", func(s api.Status) bool {
 		return s.Source.Connected && s.Reads != nil && s.Reads.Error == "" && !s.Reads.Checked.IsZero()
 	})
+	toolGets(l.T, l.node, "SELECT 1 FROM d.t LIMIT 1", "[[1]]")
 	if err := os.WriteFile(l.passwordFile(), []byte(old), 0o600); err != nil { // as on another node
 		l.Fatal(err)
 	}
@@ -184,6 +193,6 @@ func (l *lifetime) leave() {
 	for _, inst := range []*mysqltest.Instance{l.db1, l.db3} {
 		rig.AwaitValue(l.T, inst, "SELECT COUNT(*) FROM d.t WHERE id = -1", "1")
 		l.book.Check(inst, true)
-		rig.AwaitValue(l.T, inst, "SELECT COUNT(*) FROM mysql.user WHERE user LIKE 'kingbus%'", "0")
+		rig.AwaitValue(l.T, inst, "SELECT COUNT(*) FROM mysql.user WHERE user REGEXP '^kingbus|cdc_reads'", "0")
 	}
 }

@@ -50,7 +50,10 @@ type Config struct {
 	LostSlot func(user string, serverID uint32) string
 	// Promotes reports whether a failover is making the replica with a server_uuid the source. It may be nil.
 	Promotes func(uuid string) bool
-	Hooks    []hook.Transmit
+	// AdmitPartial is called before the first event for a client with table grants. The dump ends after an error,
+	// and when holds returns false. It may be nil.
+	AdmitPartial func(context.Context, hook.Claim) (holds func() bool, _ error)
+	Hooks        []hook.Transmit
 }
 
 // Server serves dumps.
@@ -82,6 +85,7 @@ type Dump struct {
 	lineage lineage
 	filter  *mariaFilter // nil if the client has not sent a mariaRequest
 	partial *partial     // nil if the account has no table grants
+	marked  func() bool  // the result of Config.AdmitPartial, or nil
 	// promoted is set if the source has a GTID of the mariaRequest only in gtid_slave_pos.
 	promoted *promotion
 	started  bool // something was sent, so errors include the position
@@ -252,6 +256,9 @@ func (d *Dump) send(ctx context.Context) error {
 		}
 		_ = from.Leave() // always nil
 	}()
+	if err := d.mark(ctx); err != nil {
+		return err
+	}
 	if len(cfg.Hooks) > 0 {
 		if err := d.observe(cfg.Hooks, d.describe(from)); err != nil {
 			return err

@@ -68,6 +68,9 @@ func (d *Dump) run(ctx context.Context, r catalogue.Reader) error {
 		if d.client.Regranted != nil && d.client.Regranted() { // after Next, so no later event has the old grants
 			return errRegranted
 		}
+		if d.marked != nil && !d.marked() {
+			return errUnmarked
+		}
 		var pending *catalogue.Pending
 		switch {
 		case errors.As(err, &pending):
