@@ -17,6 +17,7 @@ import (
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
 )
 
 // TestMariaTraits backs up a replica with a backlog. The servers have encryption, plugins from their options, a
@@ -160,6 +161,10 @@ func TestMySQLTraits(t *testing.T) {
 				CREATE TABLE secret (n INT PRIMARY KEY) ENCRYPTION = 'Y'; INSERT INTO secret VALUES (1)`)
 			second := s.create(s.source)
 			s.test(first)
+			wait.For(t, "the warning about the node", rig.Paced(rig.CommandPause, func() error {
+				out, _ := s.node.Run("check") // one server reaches no goal of a failover
+				return wait.That(strings.Contains(out, "the source encrypts tables"), "check says %s", out)
+			}))
 
 			s.query(s.source, `ALTER INSTANCE ROTATE INNODB MASTER KEY; INSERT INTO d.secret VALUES (2);
 				CREATE EVENT d.paused ON SCHEDULE EVERY 1 DAY DISABLE DO DO 1`)
