@@ -11,7 +11,8 @@ import (
 func TestEncryption(t *testing.T) {
 	const plain = "node_not_encrypted archive_not_encrypted"
 	flawed := Encryption{
-		Node: "n2", PlainBytes: 1, PasswordFiles: []string{"a.pw"}, DerivedPassword: true, KeyBesideData: true, Error: "x",
+		Node: "n2", PlainBytes: 1, PasswordFiles: []string{"a.pw"}, DerivedPassword: true, KeyBesideData: true,
+		Error: "x",
 	}
 	for _, tc := range []struct {
 		variable        string

@@ -40,7 +40,8 @@ func writeEncrypted(t *testing.T, path string) {
 	add := func(index uint64) {
 		l, _, err := segment.Open(d.FS, d.LogDir(), segment.Options{SegmentBytes: 4400, Keys: d.Keys})
 		succeed(t, err)
-		_, err = l.Append([]segment.Entry{{Index: index, Term: 1, Data: []byte("data"), Payload: []byte(secretOf(index))}})
+		e := segment.Entry{Index: index, Term: 1, Data: []byte("data"), Payload: []byte(secretOf(index))}
+		_, err = l.Append([]segment.Entry{e})
 		succeed(t, err, l.Close(), d.SaveCheckpoint(stateOf(index)))
 	}
 	add(1)

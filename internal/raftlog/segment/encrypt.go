@@ -125,7 +125,8 @@ func (c *crypter) encryptAll(aead cipher.AEAD, batch []Entry, size int64) ([]Ent
 // destroys b if the error is errForged.
 func (c *crypter) entry(aead cipher.AEAD, r *record, b []byte) (Entry, error) {
 	data := recordHeader + int(r.dataLen)
-	e := Entry{Index: r.index, Term: r.term, Type: r.typ, Data: b[recordHeader:data:data], Payload: slices.Clip(b[data:])}
+	e := Entry{Index: r.index, Term: r.term, Type: r.typ}
+	e.Data, e.Payload = b[recordHeader:data:data], slices.Clip(b[data:])
 	if aead == nil {
 		return e, nil
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"path/filepath"
 	"testing"
 
 	"kingbus/internal/raftlog/datakey"
@@ -203,7 +202,8 @@ func TestChangeKey(t *testing.T) {
 		}
 		want := Entry{Index: last + 1, Term: 9, Data: []byte("secret data"), Payload: []byte("secret payload")}
 		loc := mustAppend(t, l, want)[0]
-		if e, _, err := r.Next(); err != nil || !same(e, want) || bytes.Contains(bytesOf(t, fs, loc), []byte("secret")) {
+		e, _, err := r.Next()
+		if err != nil || !same(e, want) || bytes.Contains(bytesOf(t, fs, loc), []byte("secret")) {
 			t.Errorf("after entry %d: got %+v, %v, or plain text", last, e, err)
 		}
 		r.Close()
@@ -221,7 +221,7 @@ func TestChangeKey(t *testing.T) {
 
 // TestEncryptedLarge: a batch takes several writes, and is read past the page cache of a real filesystem.
 func TestEncryptedLarge(t *testing.T) {
-	l, _, err := Open(vfs.OS{}, filepath.Join(t.TempDir(), "log"), Options{SegmentBytes: 10 << 20, Keys: newRing(t).Ring})
+	l, _, err := Open(vfs.OS{}, t.TempDir(), Options{SegmentBytes: 10 << 20, Keys: newRing(t).Ring})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,9 @@ func TestEncryptedCache(t *testing.T) {
 			name := r.names[0]
 			r.upload(name)
 			r.purge(r.last())
-			a, err := OpenArchive(Config{Stream: r.stream, Archive: r.archive, Dir: dir, Encrypt: encrypt, piece: 64 << 10})
+			a, err := OpenArchive(Config{
+				Stream: r.stream, Archive: r.archive, Dir: dir, Encrypt: encrypt, piece: 64 << 10,
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
