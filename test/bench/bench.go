@@ -53,6 +53,7 @@ func Phases() []Phase {
 		{"huge", "store and serve one transaction of 2 GB", []string{hugeSet}, (*bench).huge},
 		{"encryption", "commit, store and serve with a data key", []string{smallSet, batchSet}, (*bench).encryption},
 		{"archive", "ingest with an archive, and serve from it", []string{smallSet}, (*bench).archive},
+		{"grants", "a dump with table grants, beside a whole one", nil, (*bench).grants},
 		{"reads", "read a table through kingbus", nil, (*bench).reads},
 		{"search", "search the binlog, and commit meanwhile", []string{smallSet}, (*bench).search},
 		{"undo", "undo a DELETE of a million rows", nil, (*bench).undo},

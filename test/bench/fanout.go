@@ -45,17 +45,22 @@ func (b *bench) commitRateThrough(ctx context.Context, inst *mysqltest.Instance,
 		return err
 	}
 	defer func() { err = errors.Join(err, node.stop()) }()
+	if err := node.catchUp(ctx, inst); err != nil {
+		return err
+	}
+	return b.commitRate(ctx, "through kingbus", inst, node[0].mysql)
+}
+
+// catchUp waits until a node has all transactions of a source.
+func (c cluster) catchUp(ctx context.Context, inst *mysqltest.Instance) error {
 	all, err := executed(ctx, inst)
 	if err != nil {
 		return err
 	}
-	_, err = node.first(ctx, "the node to catch up", func(st api.Status) bool {
+	_, err = c.first(ctx, "the node to catch up", func(st api.Status) bool {
 		return st.Stream.Executed.Count() >= all.Count()
 	})
-	if err != nil {
-		return err
-	}
-	return b.commitRate(ctx, "through kingbus", inst, node[0].mysql)
+	return err
 }
 
 // commitRate attaches replicas to addr, and records how fast writers commit at the source. Every

@@ -33,14 +33,22 @@ const (
 
 // openReader logs in and sends what a replica sends before a dump.
 func (b *bench) openReader(ctx context.Context, addr string, over link) (*reader, error) {
+	return b.openReaderAs(ctx, addr, account, over)
+}
+
+func (b *bench) openReaderAs(ctx context.Context, addr, user string, over link) (*reader, error) {
 	mode := wire.TLSDisabled
 	if over == withTLS {
 		mode = wire.TLSRequired
 	}
+	attributes := wire.ReplicaAttributes("kingbus-bench", "9.7.0", "")
+	if user == grantedReader { // another kingbus cannot have table grants
+		delete(attributes, wire.AttributeKingbus)
+	}
 	c, err := wire.Dial(ctx, wire.ClientConfig{
-		Address: addr, User: account, Password: []byte(b.password),
+		Address: addr, User: user, Password: []byte(b.password),
 		TLSMode: mode, GetServerPublicKey: true, ReadBuffer: readerBuffer,
-		Attributes: wire.ReplicaAttributes("kingbus-bench", "9.7.0", ""),
+		Attributes: attributes,
 	})
 	if err != nil {
 		return nil, err
@@ -140,7 +148,11 @@ func (r *reader) drain() (received, error) {
 
 // readAll reads the whole binlog with a new reader. took is the time from the request to the end.
 func (b *bench) readAll(ctx context.Context, addr string) (got received, took time.Duration, err error) {
-	r, err := b.openReader(ctx, addr, withoutTLS)
+	return b.readAllAs(ctx, addr, account)
+}
+
+func (b *bench) readAllAs(ctx context.Context, addr, user string) (got received, took time.Duration, err error) {
+	r, err := b.openReaderAs(ctx, addr, user, withoutTLS)
 	if err != nil {
 		return got, 0, err
 	}
