@@ -43,9 +43,10 @@ func (c *session) limited(tables account.TableGrants) dump.Client {
 // which canal finds the beginning of the binlog.
 func (c *session) mayListEvents(st *sql.Show) error {
 	tables, err := c.mayDump()
-	if len(tables) == 0 || st.From <= binlog.MagicSize && st.Limit != nil && st.Limit.Offset == 0 && st.Limit.Count == 1 {
+	first := st.From <= binlog.MagicSize && st.Limit != nil && st.Limit.Offset == 0 && st.Limit.Count == 1
+	if len(tables) == 0 || first {
 		return err
 	}
-	return wire.Errorf(wire.ErSpecificAccessDenied, "Access denied; SHOW BINLOG EVENTS needs REPLICATION SLAVE ON *.*. "+
-		"With table grants, use mysqlbinlog --read-from-remote-server")
+	return wire.Errorf(wire.ErSpecificAccessDenied, "Access denied; SHOW BINLOG EVENTS needs REPLICATION SLAVE "+
+		"ON *.*. With table grants, use mysqlbinlog --read-from-remote-server")
 }

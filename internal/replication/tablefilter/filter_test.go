@@ -253,7 +253,8 @@ func FuzzFilter(f *testing.F) {
 			switch kind := binlog.EventType(ev[4]); {
 			case kind == binlog.TypeTableMap:
 				table, err := rows.ParseTable(ev, crc, false)
-				mapped[rows.TableID(ev)] = err != nil || granted.Rows(scan.Name{Schema: table.Schema, Table: table.Name})
+				mapped[rows.TableID(ev)] = err != nil ||
+					granted.Rows(scan.Name{Schema: table.Schema, Table: table.Name})
 			case rows.ChangeOf(kind) != "" && !mapped[rows.TableID(ev)], kind == binlog.TypeRowsQuery,
 				kind == binlog.TypeUserVar, kind == binlog.TypeTransactionPayload:
 				t.Fatalf("the client gets %x", ev)

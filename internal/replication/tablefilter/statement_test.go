@@ -59,13 +59,14 @@ func TestStatements(t *testing.T) {
 			"ANALYZE TABLE a UPDATE HISTOGRAM ON c USING DATA 'x'",
 		},
 		ErrStatement.Error(): {
-			"INSERT INTO a VALUES (1)", "UPDATE hr.s SET v = 1", "SELECT `hr`.`f`()", "REPLACE h SET v = '" + huge + "'",
+			"INSERT INTO a VALUES (1)", "UPDATE hr.s SET v = 1", "SELECT `hr`.`f`()", "REPLACE h SET v='" + huge + "'",
 			"CREATE TABLE t SELECT 'x'", "CREATE TABLE hr.t (a INT) AS (TABLE u)", "CREATE TABLE t VALUES ROW('x')",
 			"CREATE TEMPORARY TABLE t SELECT f()", "SET STATEMENT a=1 FOR DELETE FROM h",
 		},
 		ErrMoved.Error(): {
 			"RENAME TABLE a TO old, h TO a", "RENAME TABLE hr.s TO shop.s", "ALTER TABLE h ADD c INT, RENAME TO a",
-			"RENAME TABLE h TO _a_gho", "RENAME TABLE h TO x, x TO a", "ALTER TABLE a EXCHANGE PARTITION p WITH TABLE h",
+			"RENAME TABLE h TO _a_gho", "RENAME TABLE h TO x, x TO a",
+			"ALTER TABLE a EXCHANGE PARTITION p WITH TABLE h",
 			"ALTER TABLE h EXCHANGE PARTITION p WITH TABLE a", "ALTER TABLE h CONVERT PARTITION p TO TABLE a",
 			"ALTER TABLE a CONVERT TABLE h TO PARTITION p VALUES LESS THAN (1)",
 			"RENAME TABLE " + strings.Repeat("x TO y, y TO x, ", 40) + "h TO a",

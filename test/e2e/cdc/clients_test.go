@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"kingbus/test/kit/cdctest"
@@ -98,19 +97,13 @@ func TestCDCGoMySQL(t *testing.T) {
 	t.Parallel()
 	cdctest.GoClient.Build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "source"}, 1)
-	dump := r.src.Tool(context.Background(), "mysqldump")
-	script := filepath.Join(r.dir, "mysqldump")
-	text := fmt.Sprintf("#!/bin/sh\nexec '%s' \"$@\"\n", strings.Join(dump.Args, "' '"))
-	if err := os.WriteFile(script, []byte(text), 0o755); err != nil {
-		t.Fatal(err)
-	}
 	for _, name := range []string{"binlog", "dump"} {
 		t.Run(name, func(t *testing.T) {
 			r := r.in(t)
 			// The client reads the present definitions of tables, so it must not read older changes.
 			settings := []string{"CDC_POSITION=" + r.position()}
 			if name == "dump" {
-				settings = []string{"CDC_MYSQLDUMP=" + script, "CDC_DATABASES=shop"}
+				settings = []string{"CDC_MYSQLDUMP=" + r.mysqldump(), "CDC_DATABASES=shop"}
 			}
 			b := r.start(name, func(to target) *exec.Cmd {
 				return withSettings(to, exec.Command(filepath.Join(cdctest.Programs, "gomysql/gomysql")), settings...)

@@ -88,22 +88,24 @@ func TestCDCOld(t *testing.T) {
 			t.Fatal(err)
 		}
 		from := r.position()
-		b := r.start("maxwell", func(to target) *exec.Cmd {
-			// Maxwell keeps its state in databases of the source.
-			state := fmt.Sprintf("maxwell_%d", to.serverID)
-			return cdctest.Java(
-				"maxwell", "--producer=stdout", "--output_ddl=true", "--output_binlog_position=true",
-				"--host=127.0.0.1", fmt.Sprintf("--port=%d", r.src.Port), "--user="+rig.OpsUser,
-				"--password="+rig.Password,
-				"--schema_database="+state, "--client_id="+state, fmt.Sprintf("--replica_server_id=%d", to.serverID),
-				"--replication_host=127.0.0.1", fmt.Sprintf("--replication_port=%d", to.port),
-				"--replication_user="+cdcUser, "--replication_password="+rig.Password, "--init_position="+from+":0",
-				"--filter=exclude: *.*, include: shop.*",
-			)
-		})
+		b := r.start("maxwell", func(to target) *exec.Cmd { return maxwell(to, r.src, from) })
 		for _, sql := range changes {
 			b.step(sql)
 		}
 		b.stop(withoutTimes) // Maxwell writes the keys in any order
 	})
+}
+
+// maxwell returns a client that begins at a position. It keeps its state in a database of store.
+func maxwell(to target, store *mysqltest.Instance, from string) *exec.Cmd {
+	state := fmt.Sprintf("maxwell_%d", to.serverID)
+	return cdctest.Java(
+		"maxwell", "--producer=stdout", "--output_ddl=true", "--output_binlog_position=true",
+		"--host=127.0.0.1", fmt.Sprintf("--port=%d", store.Port), "--user="+rig.OpsUser,
+		"--password="+rig.Password,
+		"--schema_database="+state, "--client_id="+state, fmt.Sprintf("--replica_server_id=%d", to.serverID),
+		"--replication_host=127.0.0.1", fmt.Sprintf("--replication_port=%d", to.port),
+		"--replication_user="+cdcUser, "--replication_password="+rig.Password, "--init_position="+from+":0",
+		"--filter=exclude: *.*, include: shop.*",
+	)
 }

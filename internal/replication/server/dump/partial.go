@@ -13,7 +13,7 @@ import (
 
 // Errors after which a client with table grants connects again.
 var (
-	errRegranted  = wire.Errorf(wire.ErServerShutdown, "kingbus: the account's table grants have changed; connect again")
+	errRegranted  = wire.Errorf(wire.ErServerShutdown, "kingbus: the table grants have changed; connect again")
 	errFilterFull = wire.Errorf(wire.ErServerShutdown,
 		"kingbus: this node has no memory left to filter a transaction; use another node, or increase --memory-limit")
 )

@@ -26,9 +26,10 @@ func TestPartialHeartbeat(t *testing.T) {
 		"a program":        {program: true, counted: 1100, want: pos},
 	} {
 		ours, theirs := net.Pipe()
+		conn := &wire.Session{Conn: wire.NewConn(ours, 0, IdleBuffer)}
 		d := &Dump{
 			binlog: newOneFile(t), ofMaria: c.maria, req: request{isServer: !c.program},
-			client: Client{Conn: &wire.Session{Conn: wire.NewConn(ours, 0, IdleBuffer)}, Memory: budget.New(0).Client()},
+			client: Client{Conn: conn, Memory: budget.New(0).Client()},
 		}
 		d.partial = newPartial(d)
 		if c.open {
