@@ -13,6 +13,8 @@ production_world() {
 	wait
 	for name in k1 k2 k3; do
 		cp "$package/kingbus_$new_version"_*.deb "/mnt/$name/root/"
+	done
+	for name in k1 k2 k3 db1; do
 		(on "$name" sh -c 'echo $$ >/run/host.pid; exec sleep infinity' &) # for ssh
 	done
 	put k1 /usr/local/bin/ssh 755 <<-'END'
