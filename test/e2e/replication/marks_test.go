@@ -66,6 +66,7 @@ func TestMarks(t *testing.T) {
 				}
 				x.check()
 			}
+			x.checkSlot()
 			if x.hidden == 0 {
 				t.Error("the test finds no mark in the whole binlog")
 			}
@@ -94,6 +95,7 @@ func startMarks(t *testing.T, flavour mysqltest.Flavour, long bool) *marks {
 		"--password-file", secret)
 	rig.Execute(t, x.Source, markedSchema)
 	x.awaitNodes()
+	leader.Insist("slot", "create", partialUser, "--user", partialUser)
 	x.replica = mysqltest.Start(t, options("partial"))
 	x.follow(x.replica, partialUser, often)
 	if !long {
@@ -212,6 +214,14 @@ func (x *marks) check() {
 	})
 	x.dump("replica", func(ev []byte) { x.whole, x.hidden = x.whole+len(ev), x.hidden+marksIn(ev) })
 	x.checked = want
+}
+
+// checkSlot expects that the replica still has its slot.
+func (x *marks) checkSlot() {
+	wait.For(x.T, "the replica at its slot", func() error {
+		slots, err := api.OpListSlots.Call(x.T.Context(), x.anyNode().API())
+		return wait.That(len(slots) == 1 && slots[0].State() == "connected", "got %+v, %v", slots, err)
+	})
 }
 
 // marksIn counts the marks in an event, and in what MariaDB has compressed in it.
