@@ -89,7 +89,8 @@ func run(ctx context.Context, command string, o options, out io.Writer) error {
 		}
 	case "versions":
 		if r.run(ctx, firstPass()) {
-			r.runAll(ctx, planVersions(r.results, olderVersions, versioned, need.AttrEachVersion, need.AttrMoreVersions))
+			older := planVersions(r.results, olderVersions, versioned, need.AttrEachVersion, need.AttrMoreVersions)
+			r.runAll(ctx, older)
 		}
 	case "soak":
 		if err := checkMachine(out); err != nil {
