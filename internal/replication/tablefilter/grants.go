@@ -14,7 +14,8 @@ type Grants struct {
 
 // NewGrants returns the grants on some tables. ignoreCase is true unless lower_case_table_names is 0.
 //
-// A grant on a table includes the copies that gh-ost and pt-online-schema-change fill, and then give its name.
+// A grant on a table includes the copies that gh-ost, pt-online-schema-change and `restore --table` fill, and
+// then give its name.
 func NewGrants(tables []scan.Name, ignoreCase bool) Grants {
 	g := Grants{map[string]map[string]bool{}, ignoreCase}
 	for _, n := range tables {
@@ -22,7 +23,7 @@ func NewGrants(tables []scan.Name, ignoreCase bool) Grants {
 		if g.databases[database] == nil {
 			g.databases[database] = map[string]bool{}
 		}
-		for _, name := range []string{table, "_" + table + "_gho", "_" + table + "_new"} {
+		for _, name := range []string{table, "_" + table + "_gho", "_" + table + "_new", scan.RestoreCopy(table)} {
 			g.databases[database][name] = true
 		}
 	}

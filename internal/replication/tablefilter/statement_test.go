@@ -48,6 +48,7 @@ func TestStatements(t *testing.T) {
 			"CREATE TABLE t (a INT) PARTITION BY LIST (a) (PARTITION p VALUES IN (1))", "XA COMMIT X'61',X'',1",
 			"CREATE TABLE t (connection TEXT, identified ENUM('a'), `select` INT, CHECK (connection = 'x'))",
 			"ALTER TABLE a /* " + long + " */ FORCE", "CREATE SEQUENCE s",
+			"RENAME TABLE _kingbus_restore_ca978112ca1b TO a",
 		},
 		empty: {
 			"CREATE TABLE hr.s (a INT)", "TRUNCATE h", "CREATE DATABASE hr", "ALTER DATABASE hr READ ONLY = 1",
@@ -70,6 +71,7 @@ func TestStatements(t *testing.T) {
 			"ALTER TABLE h EXCHANGE PARTITION p WITH TABLE a", "ALTER TABLE h CONVERT PARTITION p TO TABLE a",
 			"ALTER TABLE a CONVERT TABLE h TO PARTITION p VALUES LESS THAN (1)",
 			"RENAME TABLE " + strings.Repeat("x TO y, y TO x, ", 40) + "h TO a",
+			"RENAME TABLE _kingbus_restore_aaa9402664f1 TO a", // the copy of h
 		},
 		ErrUnknown.Error(): {
 			"IMPORT TABLE FROM 'x'", "CREATE GADGET g 'x' FOR TABLE a", "CREATE TABLE t /* " + huge + " */ SELECT 1",

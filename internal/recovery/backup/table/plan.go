@@ -3,7 +3,6 @@ package table
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"maps"
 	"regexp"
@@ -16,6 +15,7 @@ import (
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/restore"
+	"kingbus/internal/storage/scan"
 )
 
 // Plan is what a restore creates at the source. Apply adds its warnings, and what it could not create.
@@ -60,13 +60,11 @@ type Table struct {
 	zoned                 zoned
 }
 
-const temporaryPrefix = "_kingbus_restore_"
+const temporaryPrefix = scan.RestorePrefix
 
 var isTemporary = regexp.MustCompile(`^` + temporaryPrefix + `[0-9a-f]{12}$`).MatchString
 
-func temporaryName(table string) string {
-	return fmt.Sprintf("%s%.6x", temporaryPrefix, sha256.Sum256([]byte(table)))
-}
+func temporaryName(table string) string { return scan.RestoreCopy(table) }
 
 // Plan compares the restored server with the source. It changes nothing. If nothing can be restored, it returns
 // an error together with a plan for Script.
