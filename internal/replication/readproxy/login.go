@@ -140,6 +140,9 @@ func (t Traits) LoginSQL(a account.Account) []string {
 		global |= whole
 	}
 	grant(global, "*.*")
+	if global&account.Select != 0 { // table grants hide the definitions of views
+		all = append(all, "GRANT SHOW VIEW ON *.* TO "+name)
+	}
 	for _, g := range a.Tables {
 		if whole&account.Select == 0 || t.Covers(a.Tables, account.TableGrant{Database: g.Database}) {
 			grant(whole, t.database(g.Database))

@@ -33,6 +33,15 @@ func TestLoginSQL(t *testing.T) {
 	}
 }
 
+// TestLoginViews: without table grants, the login can dump views, as the shared one can.
+func TestLoginViews(t *testing.T) {
+	a := partialAccount()
+	a.Tables = nil
+	if got := (Traits{Version: "8.4.0"}).LoginSQL(a); !slices.Contains(got, "GRANT SHOW VIEW ON *.* TO 'r'@'%'") {
+		t.Errorf("got %q", got)
+	}
+}
+
 // TestLoginCheck: the printed grants fit exactly, and each wider one is named.
 func TestLoginCheck(t *testing.T) {
 	a, traits := partialAccount(), Traits{Version: "8.4.0"}
