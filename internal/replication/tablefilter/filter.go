@@ -57,9 +57,10 @@ type Config struct {
 
 // Filter filters the events for one client. After an error, only GTID and Close may be called.
 type Filter struct {
-	cfg    Config
-	server string // version of the server that wrote the file
-	out    writer
+	cfg     Config
+	server  string // version of the server that wrote the file
+	out     writer
+	opening opening // between out and cfg.Output
 
 	first []byte // the GTID event of the open transaction; empty if there is none
 	alone bool   // that transaction has no BEGIN so far, so one statement ends it
@@ -74,7 +75,11 @@ type Filter struct {
 }
 
 // New returns a filter. The caller must call Format before the first event, and Close at the end.
-func New(cfg Config) *Filter { return &Filter{cfg: cfg, out: writer{to: cfg.Output}} }
+func New(cfg Config) *Filter {
+	f := &Filter{cfg: cfg, opening: opening{to: cfg.Output}}
+	f.out.to = &f.opening
+	return f
+}
 
 // Close gives back the memory. It is idempotent.
 func (f *Filter) Close() {
@@ -86,6 +91,7 @@ func (f *Filter) Close() {
 func (f *Filter) Format(d binlog.FormatDescription) {
 	f.server, f.out.from, f.out.checksum = d.Server(), d.Checksum, d.Checksum
 	f.rows.reset()
+	f.opening.drop()
 	f.endTransaction()
 }
 
@@ -106,6 +112,19 @@ func (f *Filter) endTransaction() { f.first, f.alone = f.first[:0], false }
 // Event handles the next event. head is the whole event, or at least its first binlog.MaxWhole bytes. If pass
 // is true, the caller sends all of the event, after what the Output has got. Otherwise, it calls More with the rest.
 func (f *Filter) Event(head []byte) (pass bool, err error) {
+	pass, err = f.decide(head)
+	switch {
+	case err != nil || !pass:
+	case f.opening.holds:
+		pass, err = false, f.out.events(head)
+	default:
+		err = f.opening.release()
+	}
+	f.opening.holds = false
+	return pass, err
+}
+
+func (f *Filter) decide(head []byte) (pass bool, err error) {
 	var h binlog.Header
 	if err := h.Parse(head); err != nil {
 		return false, err
@@ -161,7 +180,12 @@ func (f *Filter) beginTransaction(h *binlog.Header, ev []byte) error {
 		}
 		f.alone = g.Standalone
 	}
-	return f.endStatement()
+	if err := f.endStatement(); err != nil {
+		return err
+	}
+	// The dump must see MariaDB's event, because it replaces that for old clients.
+	f.opening.holds = h.Type != binlog.TypeMariaGTID && !f.cfg.ByPosition && h.Length <= binlog.MaxWhole
+	return f.opening.release()
 }
 
 // More handles the next piece of an event.
@@ -209,5 +233,5 @@ func (f *Filter) decideJoined() error {
 
 // reserve counts the filter's memory, and some more bytes until the next call.
 func (f *Filter) reserve(more int) error {
-	return f.cfg.Memory.Set(more + f.wanted + f.rows.size() + f.payload.reader.Memory())
+	return f.cfg.Memory.Set(more + f.wanted + cap(f.opening.events) + f.rows.size() + f.payload.reader.Memory())
 }

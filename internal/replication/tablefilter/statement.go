@@ -26,6 +26,7 @@ func (f *Filter) query(h *binlog.Header, ev []byte) (pass bool, err error) {
 	switch {
 	case string(q.Text) == "BEGIN", begins("XA START "):
 		f.alone = false
+		f.opening.holds = len(f.opening.ends) == 1 && h.Length <= binlog.MaxWhole
 	case string(q.Text) == "COMMIT", string(q.Text) == "ROLLBACK", begins("XA COMMIT "), begins("XA ROLLBACK "):
 		f.endTransaction()
 	case begins("XA END "), rows.IsSavepoint(q.Text):

@@ -84,7 +84,7 @@ func TestStatements(t *testing.T) {
 			}
 		}
 	}
-	onlyShop := Config{Grants: NewGrants([]scan.Name{{Schema: "shop"}}, false)}
+	onlyShop := Config{Grants: NewGrants([]scan.Name{{Schema: "shop"}}, false), ByPosition: true}
 	for text, want := range map[string]string{ // the default database is hidden, unless a name depends on it
 		"BEGIN": "_:", "DROP TABLE shop.t": "_:", "DROP TABLE shop.t, u": "", "CREATE TABLE shop.t (LIKE u)": "",
 	} {

@@ -81,7 +81,7 @@ func (p *partial) Begin(head []byte) error {
 		return err
 	}
 	p.count(&h)
-	p.rest = int(h.Length) - len(head)
+	p.rest, p.d.progress.Timestamp = int(h.Length)-len(head), h.Timestamp
 	return p.d.write(uint64(h.Length), head, p.d.at.last.Pos, h.Type)
 }
 
