@@ -7,10 +7,12 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/formats"
+	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/prepare"
 	"kingbus/internal/mysql/wire"
@@ -90,9 +92,27 @@ func addVoters(view *prepare.View, voters []check.Voter) {
 	}
 }
 
+// topology waits some seconds for the reports of all nodes that are up. They begin only after the first request.
+func (c Cluster) topology(ctx context.Context) (api.Topology, error) {
+	for end := time.Now().Add(5 * time.Second); ; {
+		t, err := api.OpGetTopology.Call(ctx, c.Client)
+		complete := true
+		for _, n := range t.Nodes {
+			_, reported := t.Flags[n.Name]
+			complete = complete && (reported || !n.Up)
+		}
+		if err != nil || complete || time.Now().After(end) {
+			return t, err
+		}
+		if !notify.Pause(ctx, 100*time.Millisecond) {
+			return t, context.Cause(ctx)
+		}
+	}
+}
+
 // Clients implements prepare.Cluster.
 func (c Cluster) Clients(ctx context.Context) (clients []prepare.Client, err error) {
-	topology, err := api.OpGetTopology.Call(ctx, c.Client)
+	topology, err := c.topology(ctx)
 	for _, r := range topology.Readers {
 		clients = append(clients, prepare.Client{
 			User: r.User, Address: r.Address, UUID: r.UUID, Name: r.Name, ServerID: r.ServerID,

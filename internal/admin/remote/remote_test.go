@@ -20,6 +20,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/settings/acking"
@@ -63,6 +64,26 @@ func TestViewAfterChange(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestClientsOfAllNodes: other nodes report their clients only after a request.
+func TestClientsOfAllNodes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		first := api.Topology{Flags: map[string][]string{"k1": {}}}
+		for name, up := range map[string]bool{"k1": true, "k2": true, "k3": false} {
+			first.Nodes = append(first.Nodes, cluster.MemberStatus{Member: cluster.Member{Name: name}, Up: up})
+		}
+		later := first
+		later.Flags, later.Readers = map[string][]string{"k1": {}, "k2": {}}, []api.Reader{{Node: "k2", User: "cdc"}}
+		client, requests := scripted(first, first, later)
+		if got, err := (Cluster{client}).Clients(t.Context()); len(got) != 1 || requests.Load() != 3 || err != nil {
+			t.Errorf("got %v after %d requests: %v", got, requests.Load(), err)
+		}
+		client, _ = scripted(first)
+		if _, err := (Cluster{client}).Clients(t.Context()); err != nil {
+			t.Errorf("with a node that never reports: %v", err)
+		}
+	})
 }
 
 func TestRebuild(t *testing.T) {
