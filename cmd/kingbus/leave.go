@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/enroll"
 	"kingbus/internal/failover/prepare"
 )
@@ -53,6 +54,15 @@ After an error or an interruption, run the command again.`,
 			var err error
 			if o.Drop, err = withReadsUsers(ctx, c, managingUser, enroll.ReadsUser, backupUser); err != nil {
 				return nil, "", err
+			}
+		}
+		accounts, err := api.OpListUsers.Call(ctx, c.Client)
+		if err != nil {
+			return nil, "", err
+		}
+		for _, a := range accounts {
+			if len(a.Tables) > 0 {
+				o.Partial = append(o.Partial, a.User)
 			}
 		}
 		plan, err := prepare.NewLeave(ctx, o)

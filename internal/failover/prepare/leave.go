@@ -25,6 +25,8 @@ type LeaveOptions struct {
 	Drop []string
 	// IgnoreClients are accounts whose binlog clients may stay at the nodes.
 	IgnoreClients []string
+	// Partial are the accounts with table grants.
+	Partial []string
 	// Configured means that the configuration files have the lines of Plan.Config.
 	Configured bool
 }

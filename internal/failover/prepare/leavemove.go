@@ -43,6 +43,9 @@ func (l *leaving) lookAtChannel(ctx context.Context, s *server) error {
 	switch {
 	case !l.ofKingbus(s.Channel):
 		return nil
+	case slices.Contains(l.Partial, s.Channel["Source_User"]):
+		return errors.New("it replicates with table grants, and the source would send it all tables. " +
+			"If it may see them, give it replication filters, and " + byHand)
 	case l.followsOnly(s):
 		return errors.New("kingbus cannot change its replication, so " + byHand)
 	case s.Channel["Auto_Position"] == "0" || s.Channel["Using_Gtid"] == "No":
