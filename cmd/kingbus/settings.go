@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
 )
 
@@ -66,6 +67,9 @@ func loadSettings(cmd *cobra.Command, p process, in config.Input, forCommand boo
 		if forCommand { // the environment may have the settings of another node
 			in.Environ = nil
 		}
+	}
+	if forCommand {
+		in.Environ = slices.DeleteFunc(slices.Clone(in.Environ), node.IsHookVariable)
 	}
 	c, err := config.Load(in)
 	return c, withCode(exitUsage, err)

@@ -18,6 +18,14 @@ const hookTime = 10 * time.Second
 
 var errSlowHook = fmt.Errorf("killed at its time limit of %v; let it do slow work in the background", hookTime)
 
+func hookVariable(failover bool) string { return fmt.Sprintf("KINGBUS_FAILOVER=%v", failover) }
+
+// IsHookVariable reports whether NAME=VALUE is the variable that a node gives to --switch-hook. It has the name of
+// a setting, so a command in the hook must ignore it.
+func IsHookVariable(variable string) bool {
+	return variable == hookVariable(true) || variable == hookVariable(false)
+}
+
 // runHook runs the program of --switch-hook. The program gets the environment without kingbus's own
 // secrets, because a script may log its environment.
 func (n *Node) runHook(ctx context.Context, event string, s roster.Switch) error {
@@ -27,7 +35,7 @@ func (n *Node) runHook(ctx context.Context, event string, s roster.Switch) error
 	ctx, cancel := context.WithTimeoutCause(ctx, hookTime, errSlowHook)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, n.cfg.Source.SwitchHook, event, s.From, s.To)
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), isSecret), fmt.Sprintf("KINGBUS_FAILOVER=%v", s.Failover))
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), isSecret), hookVariable(s.Failover))
 	cmd.WaitDelay = time.Second // for the output of processes that the program leaves behind
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
