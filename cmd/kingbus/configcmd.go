@@ -40,7 +40,8 @@ func configCheckCommand(p process) *cobra.Command {
 		Short: "Check the settings in a file, without starting a node",
 		Args:  cobra.MaximumNArgs(1),
 		Long: `Check the settings as kingbus serve --config FILE would, with the present environment,
-but start nothing. This also reads the files with passwords and certificates.
+but start nothing. This also reads the files with passwords and certificates. It tries the
+data key, and runs data-key-command for that.
 
 Without FILE, the command checks the file of --config, --instance or KINGBUS_CONFIG, or else
 ` + packaged + `.`,
@@ -143,6 +144,12 @@ func checkConfig(ctx context.Context, p process, file string) (warnings []string
 	}
 	_, warning, err := node.OpenArchive(ctx, cfg.Archive, nil)
 	if err != nil { // a node would start, and show this in its status
+		return nil, err
+	}
+	if warning != "" {
+		warnings = append(warnings, warning)
+	}
+	if warning, err = tryDataKey(ctx, cfg); err != nil {
 		return nil, err
 	}
 	if warning != "" {

@@ -70,6 +70,18 @@ func keyToCreate(cmd *cobra.Command, p process, dir string) (datakey.Identities,
 	return key, withCode(exitUsage, err)
 }
 
+// tryDataKey checks that the key of the settings opens their data directory. It changes nothing.
+func tryDataKey(ctx context.Context, cfg *config.Config) (warning string, _ error) {
+	key, warning, err := node.ReadDataKey(ctx, cfg.DataKey)
+	if err != nil && cfg.DataKey.Command != "" { // it may succeed with the environment of the service
+		return fmt.Sprintf("a node would wait for its key: %v", err), nil
+	}
+	if err == nil && datakey.Exists(vfs.OS{}, cfg.DataDir) {
+		_, err = datakey.Open(vfs.OS{}, cfg.DataDir, key)
+	}
+	return warning, err
+}
+
 // folderFailure gives the error of a command that reads a data directory its exit code.
 func folderFailure(err error) error {
 	if errors.Is(err, datakey.ErrKey) {

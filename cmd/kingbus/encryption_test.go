@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"kingbus/internal/failover/prepare"
+	"kingbus/internal/raftlog/datakey"
+	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/password"
 	"kingbus/test/kit/keytest"
 	"kingbus/test/kit/wait"
@@ -95,6 +97,31 @@ func TestEncryptedJoin(t *testing.T) {
 	d.awaitLogged("waiting for the key of the data directory")
 	keytest.Save(t, file, key)
 	d.awaitLogged("ready")
+}
+
+// TestCheckDataKey: `config check` refuses the keys that a start refuses.
+func TestCheckDataKey(t *testing.T) {
+	m, key := &machine{t: t, dir: t.TempDir()}, keytest.New(t)
+	right, wrong := keytest.Save(t, m.path("right"), key), keytest.Save(t, m.path("wrong"), keytest.New(t))
+	dir := t.TempDir()
+	if _, err := datakey.Create(vfs.OS{}, dir, datakey.Identities{key}); err != nil {
+		t.Fatal(err)
+	}
+	for _, tc := range []struct {
+		setting string
+		code    int
+		want    string
+	}{
+		{"data-key-file: " + right, 0, "is fine"},
+		{"data-key-file: " + wrong, exitUsage, "but the given key is"},
+		{"data-key-file: " + m.path("none"), exitUsage, "no such file"},
+		{"data-key-command: cat " + wrong, exitUsage, "but the given key is"},
+		{"data-key-command: cat " + m.path("none"), 0, "a node would wait"},
+		{"", exitUsage, "no key was given"},
+	} {
+		file := writeFile(t, "node.yaml", "data-dir: "+dir+"\n"+tc.setting)
+		m.expect(m.run("", "config", "check", file), tc.code, tc.want)
+	}
 }
 
 func TestKeepInCluster(t *testing.T) {
