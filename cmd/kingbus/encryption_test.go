@@ -87,6 +87,8 @@ func TestEncryptedJoin(t *testing.T) {
 	}
 
 	first.daemon.kill()
+	first.expect(first.run("", "serve", "--config", first.path("kingbus.yaml"), "--data-key-command="),
+		exitUsage, "--data-key-command")
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
