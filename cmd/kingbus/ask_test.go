@@ -111,6 +111,7 @@ func TestPackagedSettings(t *testing.T) {
 		{"an address", file, nil, []string{"--admin-listen", address}, exitFailed, "what to do: send the node's token"},
 		{"a directory of another node", file, []string{"KINGBUS_DATA_DIR=" + t.TempDir()}, nil, exitUsage,
 			"a node creates this file"},
+		{"no token", file, nil, []string{"--admin", "http://" + address}, exitFailed, "kingbus token create"},
 		{"another node", file, nil, []string{"--admin", "http://" + address}, exitFailed,
 			"what to do: send the node's token"},
 		{"another file", file, nil, []string{"--config", writeFile(t, "other.yaml",

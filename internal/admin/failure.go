@@ -47,7 +47,7 @@ func kinds() []kind {
 			`send the node's token in the header "Authorization: Bearer TOKEN". ` +
 				"The token is in the file keys/admin-token of the data directory, or in --admin-token-file. " +
 				"kingbus commands find it with --data-dir. With --admin, they need --admin-token-file. " +
-				"Or use a client certificate that is signed by --admin-tls-ca",
+				"Or use a token from `kingbus token create`, or a client certificate that is signed by --admin-tls-ca",
 		},
 		{
 			api.CodeForbidden,
