@@ -144,6 +144,14 @@ groups:
           summary: "a failover to {{ $labels.server }} would wait for its applier: {{ $labels.code }}"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
           next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusDataKeyFails
+        expr: max by (job, name) (kingbus_findings{code="data_key_fails"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "node {{ $labels.name }} cannot use its data key, and may not start again"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#data_key_fails"
+          next_step: "kingbus check shows the finding and its fix"
       - alert: KingbusPasswordExpires
         expr: max by (job, code, server) (kingbus_findings{code="password_expires", unknown="false"}) > 0
         for: 5m
