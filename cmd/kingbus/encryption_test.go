@@ -126,6 +126,20 @@ func TestCheckDataKey(t *testing.T) {
 	}
 }
 
+// TestRemovedPasswordFile: a node does not start without a file that its settings name, so `check` must not be
+// satisfied when only the file is gone.
+func TestRemovedPasswordFile(t *testing.T) {
+	key, file := keytest.Save(t, filepath.Join(t.TempDir(), "key"), keytest.New(t)), writeFile(t, "reads.pw", secret)
+	d := serveNode(t, t.TempDir(), "--data-key-file", key, "--reads-user", "reads", "--reads-password-file", file)
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	wait.For(t, "the warning", func() error {
+		r := d.call("check")
+		return wait.That(strings.Contains(r.stdout, "password files that are gone: "+file), "%+v", r)
+	})
+}
+
 func TestKeepInCluster(t *testing.T) {
 	for name, tc := range map[string]struct {
 		all             password.Passwords

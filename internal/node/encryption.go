@@ -134,6 +134,11 @@ func (n *Node) describeEncryption(failure error) {
 		Node: n.cfg.Peers.Name, Keys: n.stream.Cluster().Keys().PublicKeys(), PasswordFiles: n.passwordFiles(),
 		KeyBesideData: sameFilesystem(n.cfg.DataKey.File, n.cfg.DataDir), DerivedPassword: n.derivedPassword(),
 	}
+	for _, name := range n.cfg.PasswordFiles() {
+		if !slices.Contains(e.PasswordFiles, name) {
+			e.MissingFiles = append(e.MissingFiles, name)
+		}
+	}
 	var err error
 	e.PlainBytes, err = n.stream.Cluster().PlainBytes()
 	if err = errors.Join(failure, err); err != nil {

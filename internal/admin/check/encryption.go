@@ -17,6 +17,8 @@ type Encryption struct {
 	PlainBytes int64 `json:"plain_bytes"`
 	// PasswordFiles are the files of the node that have a password as plain text.
 	PasswordFiles []string `json:"password_files,omitempty"`
+	// MissingFiles are the password files that the node was started with, and that are gone.
+	MissingFiles []string `json:"missing_files,omitempty"`
 	// DerivedPassword means that a password for the MySQL servers follows from the peer secret.
 	DerivedPassword bool `json:"derived_password,omitempty"`
 	// KeyBesideData means that data-key-file is on the filesystem of the data directory.
@@ -99,7 +101,17 @@ func (f *findings) encryptedNode(e Encryption) {
 		f.warn(health.Finding{
 			ID:   "password_file",
 			Text: "node " + e.Node + " has passwords as plain text in " + strings.Join(e.PasswordFiles, ", "),
-			Next: "let the cluster store the passwords, and then remove the files: see docs/encryption.md",
+			Next: "let the cluster store the passwords. Remove the settings that name these files, restart the " +
+				"node, and then remove the files: see docs/encryption.md",
+		})
+	}
+	if len(e.MissingFiles) > 0 {
+		f.warn(health.Finding{
+			ID: "password_file", About: health.AboutNode, Name: e.Node, Brief: "may not start again",
+			Text: "it cannot start again while its settings name password files that are gone: " +
+				strings.Join(e.MissingFiles, ", "),
+			Next: "bring the files back. Or, if the cluster stores the passwords, remove these settings, and " +
+				"restart the node: see docs/encryption.md",
 		})
 	}
 }
