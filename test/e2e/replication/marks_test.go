@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"strings"
 	"testing"
 
 	"kingbus/internal/admin/api"
@@ -59,7 +60,11 @@ func TestMarks(t *testing.T) {
 			x := startMarks(t, flavour, long)
 			for i := range histories {
 				for step := range 4 {
-					rig.Execute(t, x.Source, x.work.session())
+					work := x.work.session()
+					rig.Execute(t, x.Source, work)
+					if long && !x.work.mariaDB && strings.Contains(work, "XA START") {
+						x.check() // with any source, MySQL stops with error 1399 after a reconnect inside XA
+					}
 					if long && step == 2 {
 						x.disturb(i, i == histories/2)
 					}
