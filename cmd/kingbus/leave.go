@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -51,16 +52,16 @@ After an error or an interruption, run the command again.`,
 			return nil, "", err
 		}
 		if !*keep {
-			var err error
-			if o.Drop, err = withReadsUsers(ctx, c, managingUser, enroll.ReadsUser, backupUser); err != nil {
-				return nil, "", err
-			}
+			o.Drop = []string{managingUser, enroll.ReadsUser, backupUser}
 		}
 		accounts, err := api.OpListUsers.Call(ctx, c.Client)
 		if err != nil {
 			return nil, "", err
 		}
 		for _, a := range accounts {
+			if !*keep && a.ReadsUser != "" && !slices.Contains(o.Drop, a.ReadsUser) {
+				o.Drop = append(o.Drop, a.ReadsUser)
+			}
 			if len(a.Tables) > 0 {
 				o.Partial = append(o.Partial, a.User)
 			}

@@ -57,14 +57,3 @@ func loginAdvice(ctx context.Context, c *client, change api.UserChange, user, ho
 	}
 	return ""
 }
-
-// withReadsUsers adds the MySQL logins of all accounts to some users.
-func withReadsUsers(ctx context.Context, c *client, users ...string) ([]string, error) {
-	accounts, err := api.OpListUsers.Call(ctx, c.Client)
-	for _, a := range accounts {
-		if a.ReadsUser != "" && !slices.Contains(users, a.ReadsUser) {
-			users = append(users, a.ReadsUser)
-		}
-	}
-	return users, err
-}
