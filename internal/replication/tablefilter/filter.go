@@ -1,7 +1,7 @@
 // Package tablefilter turns the binlog into the stream for an account with table grants. It has no I/O and no
 // clock. These are its rules:
 //
-//   - The account gets rows by table, and definitions by database. What is not known to be allowed is left out.
+//   - The account gets rows by table, and definitions by database. The filter drops all other content.
 //   - A granted row is never left out silently. Where the stream cannot be exact, the error is a Refusal.
 //   - Each transaction stays, possibly empty, so that the client's GTIDs have no gaps.
 //   - For a client by position, each event keeps its end and its length. Clients resume at their difference.
