@@ -72,7 +72,7 @@ func (c *Console) Transaction(w http.ResponseWriter, r *http.Request) error {
 		page.Undo = c.command("undo", cmp.Or(t.GTID, t.Position.String()), "--out", "undo.sql")
 	}
 	if t.GTID != "" {
-		page.Restore = c.command("restore", "--before-gtid", t.GTID, "--backup-gtids", "BACKUP", "--server", "HOST",
+		page.Restore = c.command("restore", "replay", "HOST", "--before-gtid", t.GTID, "--backup-gtids", "BACKUP",
 			"--user", "USER", "--password-file", "FILE", "--dry-run")
 	}
 	if out.NamesLate && out.End.File != "" {

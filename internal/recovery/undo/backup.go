@@ -92,7 +92,7 @@ func (j *job) restoreCommand(tx *scan.Transaction) string {
 		return fmt.Sprintf("%s --start-position=BACKUP_POS --stop-position=%d BACKUP_BINLOG ... %s | "+
 			"%s --binary-mode --host=HOST", reader, tx.Position.Pos, input.Shell(tx.Position.File), client)
 	}
-	command := "kingbus restore --before-gtid " + tx.GTID.String() + " --backup-gtids BACKUP --server HOST --user NAME"
+	command := "kingbus restore replay HOST --before-gtid " + tx.GTID.String() + " --backup-gtids BACKUP --user NAME"
 	if j.Origin == FromArchive {
 		command += " --archive URL"
 	}

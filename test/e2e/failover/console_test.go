@@ -176,7 +176,8 @@ func showBinlog(b *browser, home, afterAccounts string, rows map[string]string) 
 		b.await(id, "shop."+evil+" +1 inserted", "100.0 MiB")
 		b.inspect()
 		b.run(`document.querySelector("tbody a").click(), ""`)
-		b.await("insert in shop."+evil, "<b>c</b>", "inserted "+row, "kingbus restore --before-gtid "+id)
+		b.await("insert in shop."+evil, "<b>c</b>", "inserted "+row,
+			"kingbus restore replay HOST --before-gtid "+id)
 		b.inspect()
 	}
 	b.open(home + "binlog?find=" + afterAccounts)

@@ -88,7 +88,7 @@ func (s *site) testRefusals(t *testing.T) {
 			if r.later != "" {
 				e.write(r.later)
 			}
-			e.refused(e.T, args, append(r.cause, "kingbus restore --before-gtid", "--backup-gtids")...)
+			e.refused(e.T, args, append(r.cause, "kingbus restore replay HOST --before-gtid", "--backup-gtids")...)
 			e.refused(e.T, append(args, "--skip-changed"), r.cause...)
 		})
 	}
