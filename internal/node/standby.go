@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/replication/source"
 )
@@ -22,12 +23,38 @@ func (n *Node) prepareStandby() {
 }
 
 // wantsStandby is the argument of source.NewStandby. A session opens only while the leader has a link, so it
-// takes no connection that the leader needs. None opens during a switchover, whose fence waits until the
-// old source has no new clients.
+// takes no connection that the leader needs. None opens before the promotion of a switch, whose fence waits
+// until the old source has no new clients.
 func (n *Node) wantsStandby() (keep, open bool) {
+	f, linked := n.following.Load(), n.linked.Load()
 	sw, err := n.roster.Switch()
-	switching := err != nil || sw != nil && !sw.Ended()
-	return n.stream.Cluster().Status().Voter && n.following.Load().configured(), !switching && host{n}.Link().Followed
+	switch {
+	case err != nil:
+	case sw == nil || sw.Ended() || sw.Step == roster.StepAttach:
+		open = true
+	case sw.Step == roster.StepFollow: // the leader's report may still be about the old source
+		last := n.stream.Status().Source
+		open = last.Host == f.source.Host && last.Port == f.source.Port
+	}
+	followed := linked != nil && time.Since(*linked) < linkReportTime || host{n}.Link().Followed
+	return n.stream.Cluster().Status().Voter && f.configured(), open && followed && f.puller != nil
+}
+
+// linkReportTime is how long the leader may need to report a new link.
+const linkReportTime = time.Second
+
+// watchLinks opens the standby session as soon as a link starts, because the leader can be lost right after that.
+func (n *Node) watchLinks(ctx context.Context) error {
+	for started := n.stream.LinkStarted(); ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-started:
+		}
+		started = n.stream.LinkStarted()
+		n.linked.Store(new(time.Now()))
+		n.standby.Wake()
+	}
 }
 
 // standbyTime is how long a node may need to open a standby session, and to report it.

@@ -146,7 +146,7 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 // completeTakeover does what a link over the standby session has left out. SHOW REPLICAS lists kingbus as long
 // as the connection that has registered it exists.
 func (a *asker) completeTakeover(ctx context.Context) error {
-	a.cfg.Standby.wake.Set()
+	a.cfg.Standby.Wake()
 	err := (&talk{ctx: ctx, c: a.client, cfg: a.cfg}).register(a.cfg.Stream.Status().Identity)
 	if wire.Alive(err) { // the link works without it
 		return nil

@@ -308,6 +308,7 @@ func (p *Puller) Run(ctx context.Context) error {
 	defer p.setState(StateStopped)
 	if p.cfg.Standby != nil {
 		p.cfg.Standby.puller.Store(p)
+		p.cfg.Standby.Wake()
 	}
 	for {
 		p.setState(StateWaiting)

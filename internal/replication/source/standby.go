@@ -47,7 +47,7 @@ type Standby struct {
 	wanted   func() (keep, open bool)
 	puller   atomic.Pointer[Puller] // the last one that has run
 	requests chan standbyRequest
-	wake     notify.Signal                // logins work again
+	wake     notify.Broadcast
 	last     atomic.Pointer[standbyReply] // nil without a session
 	advance  atomic.Pointer[advance]
 }
@@ -72,8 +72,11 @@ type standbyRequest struct {
 // NewStandby returns a Standby for Config.Standby. wanted reports whether this node should keep a session,
 // and whether it may open one now.
 func NewStandby(wanted func() (keep, open bool)) *Standby {
-	return &Standby{wanted: wanted, requests: make(chan standbyRequest), wake: notify.NewSignal()}
+	return &Standby{wanted: wanted, requests: make(chan standbyRequest)}
 }
+
+// Wake reports that the source may be another server, or that logins may work again.
+func (b *Standby) Wake() { b.wake.Notify() }
 
 // Alive reports whether there is a session that has just replied.
 func (b *Standby) Alive() bool { return b.fresh() != nil }
@@ -95,7 +98,7 @@ func (p *Puller) lastReply() *standbyReply {
 		return nil
 	}
 	last := p.cfg.Standby.last.Load()
-	if last != nil && last.peer == standbyPeerOf(&p.cfg, p.cfg.Stream.Status().Source) {
+	if last != nil && last.peer == p.standbyPeer() {
 		return last
 	}
 	return nil
@@ -148,26 +151,30 @@ func (b *Standby) request(ctx context.Context, take bool) *wire.Client {
 func (b *Standby) Run(ctx context.Context) error {
 	defer b.setAdvance(nil)
 	var next time.Time
+	var tried standbyPeer
 	failures := 0
-	for {
+	for woken := b.wake.Wait(); ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-b.wake:
+		case <-woken:
 		case <-time.After(notify.Next(standbyPing)):
 		}
+		woken = b.wake.Wait()
 		p := b.puller.Load()
 		if keep, open := b.wanted(); !keep || !open || p == nil {
 			next, failures = time.Time{}, 0 // the next link may be to a server that has restarted
 			continue
 		}
+		if peer := p.standbyPeer(); peer != tried {
+			next, failures, tried = time.Time{}, 0, peer
+		}
 		if time.Now().Before(next) {
 			continue
 		}
-		s, err := openStandby(ctx, &p.cfg)
-		if err == nil {
+		opened, err := b.session(ctx, p, tried)
+		if opened {
 			failures = 0
-			err = b.hold(ctx, s)
 			p.log.Debug("the standby session has ended", "error", err)
 			continue
 		}
@@ -183,6 +190,28 @@ func (b *Standby) Run(ctx context.Context) error {
 				"error", err)
 		}
 	}
+}
+
+// session opens and holds one session. It ends as soon as the cluster follows another server, because a lost
+// source replies neither to a login nor to a ping.
+func (b *Standby) session(ctx context.Context, p *Puller, peer standbyPeer) (opened bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer cancel()
+		for woken := b.wake.Wait(); b.puller.Load().standbyPeer() == peer; woken = b.wake.Wait() {
+			select {
+			case <-ctx.Done():
+				return
+			case <-woken:
+			}
+		}
+	}()
+	s, err := openStandby(ctx, &p.cfg)
+	if err != nil {
+		return false, err
+	}
+	return true, b.hold(ctx, s)
 }
 
 // standbySession is a session with the server that the cluster follows.
@@ -201,6 +230,11 @@ type standbyPeer struct {
 
 func standbyPeerOf(cfg *Config, source stream.Source) standbyPeer {
 	return standbyPeer{cfg.Host, cfg.User, cfg.Security, source.UUID, cfg.Port, source.ServerID}
+}
+
+// standbyPeer returns the server that the cluster follows now.
+func (p *Puller) standbyPeer() standbyPeer {
+	return standbyPeerOf(&p.cfg, p.cfg.Stream.Status().Source)
 }
 
 // openStandby logs in to the server that the cluster follows.
@@ -276,8 +310,7 @@ func (b *Standby) hold(ctx context.Context, s *standbySession) error {
 			_ = c.Close()
 			return err
 		}
-		cfg := &b.puller.Load().cfg
-		if keep, _ := b.wanted(); !keep || s.peer != standbyPeerOf(cfg, cfg.Stream.Status().Source) {
+		if keep, _ := b.wanted(); !keep || s.peer != b.puller.Load().standbyPeer() {
 			return c.Quit()
 		}
 		b.last.Store(&standbyReply{time.Now(), s.login, ended, s.peer, &trips})
@@ -314,11 +347,14 @@ func (b *Standby) ping(ctx context.Context, c *wire.Client, trips *roundtrip.Fas
 		}
 		done <- err
 	}()
-	for {
+	for patience := queryTimeout; ; {
 		select {
 		case err := <-done:
 			return err
-		case <-time.After(queryTimeout):
+		case <-b.wake.Wait(): // the machine of the source may have restarted
+			patience = standbyFresh
+		case <-time.After(patience):
+			patience = queryTimeout
 			if keep, open := b.wanted(); open || !keep {
 				_ = c.Close()
 			}

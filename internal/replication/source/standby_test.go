@@ -28,6 +28,7 @@ type crowd struct {
 	// voter and followed are what the node tells its Standby.
 	voter, followed atomic.Bool
 	muted           atomic.Bool                   // the connections that exist send nothing any more
+	dropped         atomic.Bool                   // new connections get no reply
 	hangs           atomic.Pointer[chan struct{}] // see held
 	dials           atomic.Int32
 }
@@ -61,6 +62,10 @@ func newCrowd(t *testing.T) *crowd {
 
 func (c *crowd) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	c.dials.Add(1)
+	if c.dropped.Load() {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	if c.refusals.Add(-1) >= 0 {
 		client, server := net.Pipe()
 		go wire.Reject(server, c.refusal.Load())
@@ -193,6 +198,17 @@ func TestDeadStandby(t *testing.T) {
 			t.Errorf("the link waits: %+v", p.Status())
 		}
 	})
+	runBubble(t, "replaced after a new link", func(t *testing.T) {
+		c := newCrowd(t)
+		c.start(1)
+		c.muted.Store(true)
+		time.Sleep(2 * standbyFresh)
+		c.cfg.Standby.Wake()
+		time.Sleep(standbyFresh + standbyPing)
+		if !c.cfg.Standby.Alive() {
+			t.Error("no session")
+		}
+	})
 	runBubble(t, "replaced", func(t *testing.T) {
 		c := newCrowd(t)
 		p := c.start(1)
@@ -201,6 +217,40 @@ func TestDeadStandby(t *testing.T) {
 		c.refusals.Store(always)
 		c.lead(p)
 	})
+}
+
+// TestStandbyAtNewSource: nothing that has happened at a lost source delays the session with the next one.
+func TestStandbyAtNewSource(t *testing.T) {
+	for name, lose := range map[string]func(*crowd){
+		"the old source replies": func(*crowd) {},
+		"a ping hangs":           func(c *crowd) { c.muted.Store(true) },
+		"a login hangs": func(c *crowd) {
+			c.dropped.Store(true)
+			c.hangUp()
+		},
+		"logins have failed": func(c *crowd) {
+			c.refusals.Store(always)
+			c.hangUp()
+		},
+	} {
+		runBubble(t, name, func(t *testing.T) {
+			c := newCrowd(t)
+			c.start(1)
+			lose(c)
+			time.Sleep(3500 * time.Millisecond)
+			c.dropped.Store(false)
+			c.refusals.Store(0)
+			c.change(func() { c.answers["SELECT @@GLOBAL.SERVER_ID"] = "12" })
+			c.m.mu.Lock()
+			c.m.source.ServerID = 12
+			c.m.mu.Unlock()
+			p, _ := start(t, c.cfg)
+			synctest.Wait()
+			if p.StandbyReplied().IsZero() {
+				t.Error("no session with the new source")
+			}
+		})
+	}
 }
 
 // TestStandbyEnds checks when a node gives up its session, and when it opens the next one.

@@ -118,6 +118,9 @@ func (s *Stream) apply(entries []cluster.Entry) (done folded, err error) {
 		done.moved = done.moved || e.moved
 		done.settings = e.changed != 0
 	}
+	if epoch != s.state.epoch {
+		s.linkStarted.Notify()
+	}
 	// A new link can change Status.Imported, too.
 	imported := !bytes.Equal(imports, s.state.settings.Values[ImportsKey]) || imports != nil && epoch != s.state.epoch
 	if done.moved || imported {

@@ -202,6 +202,7 @@ type Stream struct {
 	spare           buffers // has its own lock, which is taken last
 	changed         notify.Broadcast
 	settingsChanged notify.Broadcast
+	linkStarted     notify.Broadcast
 	readers         map[*Reader]struct{}
 	reading         atomic.Int32              // len(readers)
 	waiters         map[uint64]chan<- applied // by request number
@@ -481,6 +482,9 @@ func (s *Stream) locked() bool {
 	s.mu.Unlock()
 	return false
 }
+
+// LinkStarted returns a channel that is closed when this node applies the start of the next link.
+func (s *Stream) LinkStarted() <-chan struct{} { return s.linkStarted.Wait() }
 
 // Changed returns a channel that is closed at the next change: a new boundary, a purge, or Close.
 func (s *Stream) Changed() <-chan struct{} {
