@@ -347,14 +347,14 @@ func (b *Standby) ping(ctx context.Context, c *wire.Client, trips *roundtrip.Fas
 		}
 		done <- err
 	}()
-	for patience := queryTimeout; ; {
+	for woken, patience := b.wake.Wait(), queryTimeout; ; {
 		select {
 		case err := <-done:
 			return err
-		case <-b.wake.Wait(): // the machine of the source may have restarted
-			patience = standbyFresh
+		case <-woken: // the machine of the source may have restarted
+			woken, patience = nil, standbyFresh
 		case <-time.After(patience):
-			patience = queryTimeout
+			woken, patience = b.wake.Wait(), queryTimeout
 			if keep, open := b.wanted(); open || !keep {
 				_ = c.Close()
 			}

@@ -209,6 +209,18 @@ func TestDeadStandby(t *testing.T) {
 			t.Error("no session")
 		}
 	})
+	runBubble(t, "replaced while links keep starting", func(t *testing.T) {
+		c := newCrowd(t)
+		c.start(1)
+		c.muted.Store(true)
+		for range 30 {
+			time.Sleep(standbyFresh - standbyPing)
+			c.cfg.Standby.Wake()
+		}
+		if !c.cfg.Standby.Alive() {
+			t.Error("no session")
+		}
+	})
 	runBubble(t, "replaced", func(t *testing.T) {
 		c := newCrowd(t)
 		p := c.start(1)
