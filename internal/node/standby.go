@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/replication/source"
 )
 
@@ -52,7 +53,10 @@ func (n *Node) watchLinks(ctx context.Context) error {
 		case <-started:
 		}
 		started = n.stream.LinkStarted()
-		n.linked.Store(new(time.Now()))
+		// MariaDB blocks no logins, and the leader still needs a free connection to check it for a reset.
+		if version.Of(n.stream.Status().Source.Version).MySQLAtLeast(5, 7, 0) {
+			n.linked.Store(new(time.Now()))
+		}
 		n.standby.Wake()
 	}
 }
