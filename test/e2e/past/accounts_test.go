@@ -16,9 +16,9 @@ import (
 const shutOut = `the account app@% is (missing|locked)`
 
 var accountTraits = []trait{
-	{name: "missing-account", on: replica, uses: "account", named: shutOut, later: unlogged("DROP USER app")},
+	{name: "missing-account", on: replica, uses: "account write", named: shutOut, later: unlogged("DROP USER app")},
 	{name: "never-had-account", on: replica, uses: "account", named: shutOut, before: unlogged("DROP USER app")},
-	{name: "locked-account", on: replica, uses: "account", named: shutOut,
+	{name: "locked-account", on: replica, uses: "account write", named: shutOut,
 		later: unlogged("ALTER USER app ACCOUNT LOCK")},
 	{name: "other-host", on: replica, uses: "account", warned: "missing there: app@%",
 		before: unlogged("RENAME USER app TO app@'127.%'")},

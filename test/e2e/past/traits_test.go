@@ -61,7 +61,7 @@ func (d dialect) replicaTraits() []trait {
 		{name: "logged-flush", on: replica, uses: "errant", before: run("FLUSH PRIVILEGES")},
 		{name: "stopped-applier", on: replica, uses: "applier", named: stopped,
 			later: stall("STOP REPLICA SQL_THREAD")},
-		{name: "backup-lock", on: replica, uses: "applier lock", named: "applier waits", later: lockForBackup},
+		{name: "backup-lock", on: replica, uses: "applier lock write", named: "applier waits", later: lockForBackup},
 		{name: "leftover-channel", on: source, uses: "upstream", named: "channel", before: leaveChannel("")},
 		{name: "named-channel", on: source | replica, named: "'old'", before: leaveChannel("old")},
 		{name: "two-way", on: source, uses: "upstream gtid log errant position", before: followReplica},
