@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/bubble"
@@ -151,11 +152,15 @@ func (w *world) event(rng *rand.Rand) time.Time {
 		_, err := w.leader().fleet.Store.Begin(w.ctx, roster.Switch{To: string(next)}, time.Now())
 		w.must(err)
 	default:
+		before := len(w.moved())
 		for machine, zone := range w.zones {
 			if zone == w.zones[w.source] {
 				w.cut(machine)
 			}
 		}
+		// Until its link counts as silent, the leader cannot know of the loss, and may begin a move that was due.
+		time.Sleep(fleet.MaxSilence)
+		w.change(func() { w.moves = w.moves[:before] })
 		if w.failover(time.Minute) == 0 {
 			w.t.Fatal("no failover after the loss of the zone")
 		}
