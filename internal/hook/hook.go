@@ -238,6 +238,8 @@ type Queued struct {
 	Ended bool
 	// Asked is the Asked of the event's packet.
 	Asked bool
+	// Skipped is set once, when a MariaDB that was asked by GTID has arrived at Link.Durable.
+	Skipped bool
 }
 
 // Transmit supplies an observer for each dump.

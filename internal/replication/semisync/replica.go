@@ -489,6 +489,12 @@ func (r *Replica) AfterQueue(_ *hook.Link, q *hook.Queued) {
 		return
 	}
 	a.acks.entered(q.At.File)
+	// MariaDB does not ask for the transactions that it leaves out, and a request by GTID acknowledges none of
+	// them. They still wait if the last link has ended before its acknowledgement.
+	if q.Skipped && r.status.Enabled {
+		a.acks.asked(a.Durable, a.Durable)
+		a.notify()
+	}
 	if !q.Asked {
 		return
 	}

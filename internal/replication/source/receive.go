@@ -94,6 +94,9 @@ type receiver struct {
 	idle     bool   // the source has reported that it has no more events
 	lastTime uint32 // timestamp of the newest event
 	quiet    lull
+
+	skippedTo uint32 // the end of the last transactions that MariaDB has left out
+	arrived   bool   // see arrives
 }
 
 // stage is what the source must send next.
@@ -207,7 +210,7 @@ func (r *receiver) observed(ctx context.Context) error {
 	}
 	r.queued = hook.Queued{
 		At: binlog.Position{File: r.file, Pos: r.pos}, Boundary: binlog.Position{File: r.file, Pos: r.boundary},
-		Stored: r.length, Ended: r.effect.Ended, Asked: p.Asked,
+		Stored: r.length, Ended: r.effect.Ended, Asked: p.Asked, Skipped: r.arrives(),
 	}
 	if p.Asked {
 		r.asked = r.queued.At
@@ -345,6 +348,9 @@ func (r *receiver) event(ctx context.Context, h *binlog.Header) error {
 	case h.Artificial(), h.Type == binlog.TypeMariaStartEncryption && h.LogPos == 0:
 		// MariaDB repeats START_ENCRYPTION when a dump resumes behind it.
 		_, err := r.wireEvent(h, r.sum())
+		if h.Type == binlog.TypeMariaGTIDList {
+			r.skippedTo = h.LogPos
+		}
 		return err
 	case r.stage == stageFormat:
 		return r.format(ctx, h)

@@ -189,6 +189,15 @@ func replacedFile(name string) error {
 // passing reports whether the next event lies before the position from which on events are stored.
 func (r *receiver) passing() bool { return r.file == r.plan.at.File && r.pos < r.plan.at.Pos }
 
+// arrives reports once that a MariaDB that was asked by GTID has reached the stream's place in the same file.
+func (r *receiver) arrives() bool {
+	if !r.plan.byDomain || r.arrived || r.stage != stageEvents || r.file != r.plan.at.File {
+		return false
+	}
+	r.arrived = !r.passing() || uint64(r.skippedTo) == r.plan.at.Pos
+	return r.arrived
+}
+
 // passOver skips an event that lies before the position from which on events are stored.
 func (r *receiver) passOver(h *binlog.Header) error {
 	if r.pos+uint64(h.Length) > r.plan.at.Pos {

@@ -9,9 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/admin/api"
 	mysql "kingbus/internal/mysql/wire"
+	"kingbus/internal/replication/semisync"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
 )
 
 // TestMariaBinlogGap promotes a replica whose binlog had stopped until a restart. Applications already wait there.
@@ -63,8 +66,9 @@ func TestMariaBinlogGap(t *testing.T) {
 				leader.Insist("node", "transfer", x.c.Names[(slices.Index(x.c.Names, leader.Name)+1)%3])
 				x.c.AwaitOnLeader("the source to wait", sourceWaits)
 				book.AwaitNext()
-				rig.Execute(t, next, idle)
 				book.Stop()
+				commitAcrossLinks(t, x.c, next, busy)
+				rig.Execute(t, next, idle)
 				if c.kill {
 					rig.Restart(t, old)
 					x.c.AwaitLeader().Insist("server", "rejoin", old.Name)
@@ -88,6 +92,30 @@ func TestMariaBinlogGap(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// commitAcrossLinks lets one link store a commit. The next link must acknowledge it, without a further commit.
+func commitAcrossLinks(t *testing.T, c *rig.Cluster, source *mysqltest.Instance, sql string) {
+	t.Helper()
+	rig.Execute(t, source, sql) // no earlier commit is left
+	c.AwaitLeader().Insist("config", "set", "semi-sync=off")
+	c.AwaitOnLeader("no semi-sync", func(s api.Status) bool { return s.Source.SemiSync.State == semisync.StateOff })
+	committed := make(chan error, 1)
+	go func() { committed <- source.Exec(t.Context(), sql) }()
+	rig.AwaitValue(t, source, "SELECT variable_value FROM information_schema.global_status "+
+		"WHERE variable_name = 'rpl_semi_sync_master_wait_sessions'", "1")
+	last, err := source.QueryValue(t.Context(), "SELECT SUBSTRING_INDEX(@@gtid_binlog_pos, ',', 1)")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.AwaitOnLeader(last, func(s api.Status) bool {
+		return strings.Contains(s.Stream.Executed.Position().String(), last)
+	})
+	c.AwaitLeader().Insist("config", "set", "semi-sync=on")
+	wait.For(t, "the stored commit", func() error { return wait.That(len(committed) > 0, "it waits") })
+	if err := <-committed; err != nil {
+		t.Fatal(err)
 	}
 }
 
