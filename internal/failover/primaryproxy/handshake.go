@@ -126,7 +126,9 @@ func (h *handshake) fromServer(b []byte, now time.Time) {
 		h.refusal = wire.ParseError(b[packetHeader:])
 	}
 	for len(b) > 0 && !h.accepted {
-		h.server.tls = h.greeted && h.client.tls
+		if h.server.have == 0 { // a packet that has begun stays a packet
+			h.server.tls = h.greeted && h.client.tls
+		}
 		var f frame
 		var complete bool
 		b, f, complete = h.server.next(b)
