@@ -193,15 +193,14 @@ func handovers(nodes ...*member) (n int) {
 	return n
 }
 
-// followersStayAway checks that only the leader keeps connections to a source without semi-sync. A follower
-// only tries its login now and then.
+// followersStayAway checks that a follower keeps only its standby session with a source without semi-sync.
 func (c *gated) followersStayAway() {
-	wait.For(c.t, "the followers to have no connection", func() error {
-		n := 0
+	wait.For(c.t, "the followers to have one connection each", func() error {
+		var n []int
 		for _, m := range others(c.all, c.connectedLeader().name) {
-			n += c.gates[m.name].sockets()
+			n = append(n, c.gates[m.name].sockets()/2) // a gate has a socket for each side
 		}
-		return wait.That(n == 0, "their gates have %d sockets", n)
+		return wait.That(slices.Equal(n, []int{1, 1}), "they have %v", n)
 	})
 }
 
