@@ -141,6 +141,9 @@ func (s *session) finalPlan(ctx context.Context, f *facts, here standing, resume
 	default:
 		p, err = s.withAnonymous(ctx, f, here, p)
 	}
+	if err == nil && f.maria {
+		p, err = s.skipTorn(ctx, f, here, p)
+	}
 	if err == nil && p.lost != "" {
 		s.p.here().Warn(p.lost)
 	}
@@ -330,7 +333,7 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 	defer s.p.upstream.Close()
 	g.Go(func() error { return end(s.watch(ctx)) })
 	g.Go(func() error { return end((&asker{session: s, was: f}).run(ctx)) })
-	err := r.receive(ctx)
+	err := r.suspectTorn(f, r.receive(ctx))
 	if errors.Is(err, ErrUntilReached) {
 		err = r.finish(ctx)
 	}

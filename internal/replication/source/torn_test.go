@@ -1,0 +1,86 @@
+package source
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/test/kit/mysqltest"
+)
+
+// tear kills the source after some statements. change gets their events, and returns what the file keeps of them.
+func (r *rig) tear(sql string, change func(events []byte) []byte) {
+	r.t.Helper()
+	files := r.files()
+	last := files[len(files)-1]
+	r.exec(sql)
+	r.inst.Kill()
+	data := r.file(last.Name)
+	data = slices.Concat(data[:last.Size], change(data[last.Size:]))
+	if err := os.WriteFile(filepath.Join(r.inst.DataDir, last.Name), data, 0o600); err != nil {
+		r.t.Fatal(err)
+	}
+	if err := r.inst.Start(r.t.Context()); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// TestRealTornBinlog: kingbus passes the end of a file that a crash of MariaDB has torn, but never a transaction.
+func TestRealTornBinlog(t *testing.T) {
+	const insert = "INSERT INTO d.t VALUES (REPEAT('x', 100))"
+	half := func(b []byte) []byte { return b[:len(b)/2] }
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+		t.Run(string(flavour), func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t, mysqltest.Options{Flavour: flavour, Own: true}, nil)
+			follow := func() {
+				t.Helper()
+				r.exec(insert)
+				r.start().caughtUp()
+				r.stop()
+				if got, want := r.st.Status().Executed, r.state(r.inst); !got.Equal(want) {
+					t.Fatalf("executed: got %s, want %s", got, want)
+				}
+				_ = checkMaria(t, r.st)
+			}
+			r.exec("CREATE DATABASE d; SET gtid_domain_id = 1; CREATE TABLE d.t (a LONGTEXT)")
+			r.tear(insert, func(b []byte) []byte { return b[:len(b)-1] }) // before kingbus came
+			follow()
+			r.tear(insert, func(b []byte) []byte { return b[:5] })
+			r.tear(insert, func(b []byte) []byte { clear(b); return b })
+			r.exec(insert)
+			r.tear(insert, func(b []byte) []byte { clear(b[len(b)-60:]); return b })
+			r.tear("INSERT INTO d.t SELECT REPEAT('x', 100000) FROM d.seq_1_to_60", half)
+			follow()
+			for _, f := range r.files() {
+				want := r.file(f.Name)
+				want[4+17] &^= binlog.FlagInUse
+				if !bytes.HasPrefix(want, export(t, r.st, f.Name)) {
+					t.Errorf("%s has other bytes than at the source", f.Name)
+				}
+			}
+
+			// From here on, the stream numbers its own files.
+			r.exec("SET @state = @@GLOBAL.gtid_binlog_state; RESET MASTER; SET GLOBAL gtid_binlog_state = @state")
+			follow()
+			r.tear(insert, half)
+			follow()
+			if got := r.st.Status().Transactions; got != 7 {
+				t.Errorf("got %d transactions, want 7", got)
+			}
+
+			// This transaction is committed, and its file is damaged only after the restart.
+			end := r.st.Status().SourceEnd
+			r.tear(insert, slices.Clone)
+			if err := os.Truncate(filepath.Join(r.inst.DataDir, end.File), int64(end.Pos)+5); err != nil {
+				t.Fatal(err)
+			}
+			if p := awaitProblem(t, r.start().p, KindReset); p.At != end || r.st.Status().SourceEnd != end {
+				t.Errorf("the problem is at %s, and the stream at %s; want %s", p.At, r.st.Status().SourceEnd, end)
+			}
+		})
+	}
+}
