@@ -18,6 +18,10 @@ import (
 // delayed is the copy of kingbus with random delays: see test/delay.
 const delayed = "bin/kingbus-delayed"
 
+// fuzzLimit ends a fuzz test as Ctrl-C does. The end of -fuzztime has a race in Go 1.26, with which a test that has
+// found nothing fails with "context deadline exceeded".
+const fuzzLimit = "timeout --foreground --preserve-status --signal=INT 20"
+
 // kind is one kind of work of a soak.
 type kind struct {
 	name  string
@@ -94,7 +98,7 @@ func planSoak(r *results, binary string) []*kind {
 	for _, id := range r.sorted() {
 		if id == id.top() && strings.HasPrefix(id.name, "Fuzz") {
 			fuzz = append(fuzz, job{label: id.name, pkg: id.pkg, tests: []string{id.name},
-				flags: []string{"-fuzz", pattern([]string{id.name}), "-fuzztime=20s", "-fuzzminimizetime=5s"}})
+				flags: []string{"-fuzz", pattern([]string{id.name}), "-exec", fuzzLimit, "-fuzzminimizetime=5s"}})
 		}
 	}
 	return []*kind{
