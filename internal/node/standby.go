@@ -9,7 +9,6 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/mysql/version"
 	"kingbus/internal/replication/source"
 )
 
@@ -54,7 +53,7 @@ func (n *Node) watchLinks(ctx context.Context) error {
 		}
 		started = n.stream.LinkStarted()
 		// MariaDB blocks no logins, and the leader still needs a free connection to check it for a reset.
-		if version.Of(n.stream.Status().Source.Version).MySQLAtLeast(5, 7, 0) {
+		if source.CanBlockLogins(n.stream.Status().Source) {
 			n.linked.Store(new(time.Now()))
 		}
 		n.standby.Wake()

@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/storage/stream"
 )
 
 // A statement keeps its locks while it waits for an acknowledgement, or for a commit that does. These
@@ -28,6 +29,9 @@ import (
 // Pings, user variables, GET_LOCK and both dump commands always work. A link over the standby session
 // sends nothing else to a MySQL server. MariaDB blocks only its list of files: see marialist.go.
 
+// CanBlockLogins reports whether the version of a source has these locks.
+func CanBlockLogins(src stream.Source) bool { return version.Of(src.Version).MySQLAtLeast(5, 7, 0) }
+
 // LockedAdvice is the next step if no login at a MySQL server with semi-sync ends, and no node has a standby
 // session. MySQL sends no greeting in that state, so it looks like a frozen server.
 const LockedAdvice = "logins at the source hang, and no node has a session left. " + dialer.HangAdvice
@@ -36,7 +40,7 @@ const LockedAdvice = "logins at the source hang, and no node has a session left.
 func (p *Puller) MayBeLocked() bool {
 	src := p.cfg.Stream.Status().Source
 	_, _, installed := instance.Of(src.Variables, false).SemiSyncWords() // it may have been enabled since
-	return version.Of(src.Version).MySQLAtLeast(5, 7, 0) && installed &&
+	return CanBlockLogins(src) && installed &&
 		p.cfg.Dialer.Hangs(net.JoinHostPort(p.cfg.Host, strconv.Itoa(int(p.cfg.Port))))
 }
 
@@ -110,7 +114,7 @@ func (s *session) wasBlocked(err error) bool {
 // recallable reports whether the stream has the facts of a server that has the locks above.
 func recallable(here standing) bool {
 	_, kingbus := here.source.Variables[kingbusVariable]
-	return !here.fresh && !kingbus && version.Of(here.source.Version).MySQLAtLeast(5, 7, 0)
+	return !here.fresh && !kingbus && CanBlockLogins(here.source)
 }
 
 // recall returns the facts of a standby session: advance, or else those that the last link has recorded.
