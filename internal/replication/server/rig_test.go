@@ -29,8 +29,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(mysqltest.Pooled(m)) }
 
+// began is a real time. A certificate from the virtual time of a test would have expired for real clients.
+var began = time.Now()
+
 // material is created once, because RSA keys take a while.
-var material = sync.OnceValues(func() (*keys.Material, error) { return keys.New(nil, time.Now()) })
+var material = sync.OnceValues(func() (*keys.Material, error) { return keys.New(nil, began) })
 
 // verifier is created once, because it hashes the password thousands of times.
 var verifier = sync.OnceValues(func() (wire.Verifier, error) {
