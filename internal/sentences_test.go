@@ -25,7 +25,7 @@ var readsText = map[string]string{
 	// Texts of others, which have no code.
 	"source.explain": "MySQL", "source.explainRefusal": "MySQL", "source.hasPosition": "MariaDB",
 	"s3.unsupported": "S3 servers", "s3.explain": "S3 servers", "archive.explainRead": "age",
-	"s3.lacksLogin":       "the SDK of AWS",
+	"s3.lacksLogin": "the SDK of AWS", "source.suspectTorn": "MariaDB",
 	"kingbus.rootCommand": "pflag", "mysqlctl.mixedUp": "crypto/tls", "search.matches": "SQL",
 	"dump.start": "MySQL's text, in the words of MariaDB", "instance.readApplier": "MySQL",
 	"instance.readThreads": "MySQL", "instance.fits": "MySQL", "mysqlctl.FailedAt": "MySQL",

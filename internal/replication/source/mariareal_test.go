@@ -53,7 +53,7 @@ func TestRealMariaSources(t *testing.T) {
 			r.exec(strings.ReplaceAll(workload, rowsQueryWork, "") + mariaWork)
 			stop := r.writers(2)
 			r.awaitMore(100)
-			r.inst.Kill()
+			r.kill()
 			stop()
 			if err := r.inst.Start(t.Context()); err != nil {
 				t.Fatal(err)
@@ -83,7 +83,7 @@ func TestRealMariaSources(t *testing.T) {
 				}
 			}
 			r.exec(mariaWork)
-			second.Kill()
+			r.kill()
 			stop()
 			if err := second.Start(t.Context()); err != nil {
 				t.Fatal(err)

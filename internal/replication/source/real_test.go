@@ -249,7 +249,7 @@ func TestRealRestarts(t *testing.T) {
 			for round := range 2 {
 				stopWriters := r.writers(3)
 				r.awaitMore(50)
-				r.inst.Kill()
+				r.kill()
 				stopWriters()
 				if err := r.inst.Start(t.Context()); err != nil {
 					t.Fatal(err)

@@ -391,6 +391,15 @@ func (r *rig) gtids() bool {
 	return mode == "ON"
 }
 
+// kill kills the source. A MariaDB first ends its present write, because it would keep a torn event in its file, and
+// its own replicas can fail at that. The tests in torn_test.go have that case.
+func (r *rig) kill() {
+	if r.inst.Server.Flavour.MariaDB() {
+		r.inst.Pause()
+	}
+	r.inst.Kill()
+}
+
 // killDumps kills all dump threads on the source.
 func (r *rig) killDumps(ctx context.Context) error {
 	rows, err := r.inst.Query(ctx, "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'")

@@ -223,7 +223,7 @@ type Puller struct {
 	// These fields are used only by follow and its sessions.
 	locked    bool            // the last connection got no list of files
 	replaced  binlog.Position // see standing
-	torn      binlog.Position // see suspectTorn
+	torn      tear            // see suspectTorn
 	anonymous bool            // see standing
 	lastNamed string          // see standing
 	// beforeImport is what the stream had when the source last showed no new import.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -15,23 +16,36 @@ import (
 // removes it. That of MariaDB rolls the transaction back, but keeps the bytes, so each dump fails there. The
 // GTID_LIST of the next file shows whether the unreadable end has a transaction.
 
+// tear is a place after which a dump has failed.
+type tear struct {
+	at        binlog.Position // the last boundary
+	truncated bool            // the server has reported that the file ends inside an event
+}
+
+// unreadable reports whether a torn event can cause an error of a dump.
+func unreadable(err error) bool {
+	return wire.IsCode(err, wire.ErSourceFatalReadingBinlog) || errors.Is(err, binlog.ErrMalformed)
+}
+
 // suspectTorn asks for a new connection if a dump of MariaDB has failed in a file that may have ended. It does so
 // once for each position. Otherwise, it returns err.
 func (r *receiver) suspectTorn(f *facts, err error) error {
-	unreadable := wire.IsCode(err, wire.ErSourceFatalReadingBinlog) || errors.Is(err, binlog.ErrMalformed)
 	newest := len(r.listed) > 0 && r.listed[len(r.listed)-1].name == r.file
-	at := r.proposed
-	if !f.maria || !unreadable || newest || r.stage != stageEvents || at.Pos <= binlog.MagicSize || at == r.s.p.torn {
+	at, known := r.proposed, r.s.p.torn.at
+	if !f.maria || !unreadable(err) || newest || r.stage != stageEvents || at.Pos <= binlog.MagicSize {
 		return err
 	}
-	r.s.p.torn = at
+	r.s.p.torn = tear{at, strings.Contains(err.Error(), truncatedText)}
+	if at == known {
+		return err
+	}
 	return fmt.Errorf("%w, because the source's binlog is unreadable after %s", errRenewed, at)
 }
 
 // skipTorn moves a plan from such a position to the next file. The server must have begun that file at its start,
-// and the stream must have exactly the transactions before it.
+// and the stream must have all transactions before it.
 func (s *session) skipTorn(ctx context.Context, f *facts, here standing, p plan) (plan, error) {
-	if p.at != s.p.torn || p.byDomain || !here.knowsDomains() {
+	if p.at != s.p.torn.at || p.byDomain || !here.knowsDomains() {
 		return p, nil
 	}
 	name, err := binlog.NextName(p.at.File)
@@ -39,9 +53,7 @@ func (s *session) skipTorn(ctx context.Context, f *facts, here standing, p plan)
 		return p, err
 	}
 	next := binlog.Position{File: name, Pos: binlog.MagicSize}
-	last, there, err := f.before(next)
-	lacks := func(g gtid.GTID) bool { return !here.executed.Contains(g) } // also in a domain that is deleted by now
-	if !there || !f.endsAt(here, last) || slices.ContainsFunc(last.All(), lacks) {
+	if empty, err := s.p.torn.emptyUpTo(next, f, here); !empty {
 		return p, err
 	}
 	ev, err := serverFormat(ctx, s.cfg, f, name, binlog.MagicSize)
@@ -52,5 +64,21 @@ func (s *session) skipTorn(ctx context.Context, f *facts, here standing, p plan)
 		return p, err
 	}
 	return plan{at: next, ask: next.Pos, lost: fmt.Sprintf("the source's binlog is unreadable after %s, as after a "+
-		"crash; kingbus has all transactions from before the restart, and continues with %s", p.at, name)}, nil
+		"crash; kingbus has all GTIDs that the source lists before %s, and continues there. Compare the tables with "+
+		"a replica if they are not InnoDB, or if the machine has crashed without sync_binlog=1", p.at, name)}, nil
+}
+
+// emptyUpTo reports whether the server has no transaction between the tear and the beginning of the next file.
+func (t tear) emptyUpTo(next binlog.Position, f *facts, here standing) (bool, error) {
+	last, there, err := f.before(next)
+	if !there || slices.ContainsFunc(last.All(), func(g gtid.GTID) bool { return !here.executed.Contains(g) }) {
+		return false, err
+	}
+	if same := f.endsAt(here, last); same || !t.truncated {
+		return same, nil
+	}
+	// If its crash recovery reads earlier files, too, MariaDB lists one of their GTIDs as the last one of a domain
+	// (seen with 10.11 and 11.8). A server that has really lost transactions no longer has them before the tear.
+	last, there, err = f.before(t.at)
+	return there && f.endsAt(here, last), err
 }

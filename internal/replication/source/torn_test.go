@@ -19,8 +19,13 @@ func (r *rig) tear(sql string, change func(events []byte) []byte) {
 	r.exec(sql)
 	r.inst.Kill()
 	data := r.file(last.Name)
-	data = slices.Concat(data[:last.Size], change(data[last.Size:]))
-	if err := os.WriteFile(filepath.Join(r.inst.DataDir, last.Name), data, 0o600); err != nil {
+	r.startWith(last.Name, slices.Concat(data[:last.Size], change(data[last.Size:])))
+}
+
+// startWith replaces a binlog file, and starts the source.
+func (r *rig) startWith(file string, data []byte) {
+	r.t.Helper()
+	if err := os.WriteFile(filepath.Join(r.inst.DataDir, file), data, 0o600); err != nil {
 		r.t.Fatal(err)
 	}
 	if err := r.inst.Start(r.t.Context()); err != nil {
@@ -80,6 +85,41 @@ func TestRealTornBinlog(t *testing.T) {
 			}
 			if p := awaitProblem(t, r.start().p, KindReset); p.At != end || r.st.Status().SourceEnd != end {
 				t.Errorf("the problem is at %s, and the stream at %s; want %s", p.At, r.st.Status().SourceEnd, end)
+			}
+		})
+	}
+}
+
+// TestRealTornBeforeCheckpoint: the crash recovery reads earlier files, and lists one of their GTIDs as the last one.
+// kingbus tells that from a server that has lost transactions.
+func TestRealTornBeforeCheckpoint(t *testing.T) {
+	const insert = "INSERT INTO d.t VALUES (1);"
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+		t.Run(string(flavour), func(t *testing.T) {
+			t.Parallel()
+			r := newRig(t, mysqltest.Options{Flavour: flavour, Own: true, Args: []string{
+				"--innodb-flush-log-at-trx-commit=2", "--innodb-flush-log-at-timeout=2000", // delays the checkpoint
+			}}, nil)
+			r.exec("CREATE DATABASE d; CREATE TABLE d.t (a INT);" + insert + "FLUSH BINARY LOGS;" + insert + insert)
+			r.tear(insert, func(b []byte) []byte { return b[:100] })
+			t.Logf("after 5 transactions, the source has the state %s", r.state(r.inst))
+			r.start().caughtUp()
+			hole := r.st.Status().SourceEnd
+			r.exec(insert + insert)
+			r.caughtUp()
+			r.stop()
+			if st := r.st.Status(); st.Transactions != 7 || !st.Executed.Equal(r.state(r.inst)) {
+				t.Fatalf("got %d transactions up to %s, want 7", st.Transactions, st.Executed)
+			}
+
+			// With sync_binlog=0, a power loss can also take transactions that kingbus has.
+			end := r.st.Status().SourceEnd
+			r.inst.Kill()
+			data := append(r.file(end.File), 0)
+			clear(data[hole.Pos:])
+			r.startWith(end.File, data)
+			if p := awaitProblem(t, r.start().p, KindReset); p.At != end {
+				t.Errorf("the problem is at %s, want %s", p.At, end)
 			}
 		})
 	}

@@ -83,7 +83,7 @@ func (r *receiver) rotate(ctx context.Context, h *binlog.Header) error {
 			return err
 		}
 		r.s.progress = true
-		r.s.p.replaced, r.s.p.torn = binlog.Position{}, binlog.Position{} // a later file may have the same name
+		r.s.p.replaced, r.s.p.torn = binlog.Position{}, tear{} // a later file may have the same name
 		r.atFile = binlog.Position{File: to.Name, Pos: binlog.MagicSize}
 		r.proposed = r.atFile
 	}
