@@ -175,6 +175,11 @@ type Link struct {
 	// stored.
 	From  binlog.Position
 	Fixed bool
+	// Silence is the time without a packet after which the dump of a MariaDB may have failed at a torn event. It is
+	// 0 if the link cannot meet one.
+	Silence time.Duration
+	// Requested is closed when the request is sent.
+	Requested <-chan struct{}
 	// Ended is closed when the connection ends.
 	Ended <-chan struct{}
 }

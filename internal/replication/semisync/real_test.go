@@ -46,12 +46,13 @@ func newRig(t *testing.T, mode acking.Mode, pause func()) *rig {
 
 func newRigOf(t *testing.T, flavour mysqltest.Flavour, mode acking.Mode, pause func()) *rig {
 	t.Helper()
-	r := &rig{
-		t:      t,
-		prefix: "rpl_semi_sync_source_",
-		src:    mysqltest.Start(t, mysqltest.Options{Flavour: flavour, Args: []string{"--sync-binlog=1"}}),
-	}
-	if flavour.MariaDB() {
+	return newRigWith(t, mysqltest.Options{Flavour: flavour, Args: []string{"--sync-binlog=1"}}, mode, pause)
+}
+
+func newRigWith(t *testing.T, o mysqltest.Options, mode acking.Mode, pause func()) *rig {
+	t.Helper()
+	r := &rig{t: t, prefix: "rpl_semi_sync_source_", src: mysqltest.Start(t, o)}
+	if o.Flavour.MariaDB() {
 		r.prefix = "rpl_semi_sync_master_"
 	}
 	if err := r.src.CreateUser(

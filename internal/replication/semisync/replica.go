@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/base/notify"
@@ -114,6 +115,7 @@ type answers struct {
 	// deferred means that kingbus has not registered as a semi-sync replica: see StateDeferred.
 	deferred bool
 	acks     *acks
+	heard    atomic.Bool   // a packet has arrived since nudge last checked
 	sending  sync.Mutex    // held while an acknowledgement is sent
 	packet   []byte        // of the last one
 	wake     notify.Signal // wakes answer, because an acknowledgement may be due
@@ -277,6 +279,7 @@ func (r *Replica) BeforeRequest(ctx context.Context, l *hook.Link) error {
 			return err
 		}
 		c.group.Go(func() { r.answer(a) })
+		c.group.Go(a.nudge)
 	}
 	c.group.Go(func() { r.expire(a) })
 	return nil
@@ -465,6 +468,7 @@ func (r *Replica) AfterRead(_ *hook.Link, p *hook.Packet) error {
 	if len(p.Head) < headerSize || p.Head[0] != magic {
 		return errors.New("semi-sync was negotiated, but a packet has no semi-sync header")
 	}
+	a.heard.Store(true)
 	p.Skip += headerSize
 	if p.Head[1]&flagAsk != 0 {
 		p.Asked, p.Restart = true, true

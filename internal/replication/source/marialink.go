@@ -3,6 +3,7 @@ package source
 import (
 	"fmt"
 	"strconv"
+	"time"
 
 	"kingbus/internal/mysql/wire"
 )
@@ -33,4 +34,13 @@ func (t *talk) replaceLink(serverID uint32) error {
 		return nil
 	}
 	return err
+}
+
+// silence returns hook.Link.Silence. Heartbeats come sooner, and EndSilent ends the link later.
+func silence(f *facts, p plan, heartbeat time.Duration) time.Duration {
+	_, kingbus := f.variables[kingbusVariable]
+	if !f.maria || kingbus || p.byDomain || len(f.files) > 0 && f.files[len(f.files)-1].name == p.at.File {
+		return 0
+	}
+	return min(heartbeat, signEvery) * 3 / 2
 }

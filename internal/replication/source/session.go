@@ -270,6 +270,8 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 	s.link.Epoch, s.link.Side = link.Epoch(), s.sides(f, id.ServerID)
 	s.link.From = binlog.Position{File: pl.at.File, Pos: pl.ask}
 	s.link.Durable, s.link.Served, s.link.Fixed = resume.Source, s.cfg.Stream.Status().End, resume.Renumbered
+	requested := make(chan struct{})
+	s.link.Silence, s.link.Requested = silence(f, pl, s.cfg.Heartbeat), requested
 	for _, o := range s.cfg.Hooks.RelayIO {
 		if err := o.BeforeRequest(ctx, &s.link); err != nil {
 			return s.explain(err, r)
@@ -297,6 +299,7 @@ func (s *session) stream(ctx context.Context, f *facts, resume stream.Resume, id
 	if len(s.cfg.Hooks.RelayIO) > 0 { // from now on, the hooks may write
 		conn.SplitSequence()
 	}
+	close(requested)
 	s.fileBegun = notify.NewSignal()
 	r.s, r.conn, r.plan = s, conn, pl
 	r.more = newPoller(conn.NetConn())
