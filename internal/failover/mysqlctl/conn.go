@@ -31,7 +31,7 @@ type Client interface {
 	Exec(ctx context.Context, sql string) (wire.OK, error)
 	ExecAll(ctx context.Context, statements ...string) error
 	// CopyTransactions writes transactions from the binlog to w, as a binlog file. The file is complete
-	// only if there is no error. The connection cannot be used afterwards.
+	// only if the error is nil or ErrTorn. The connection cannot be used afterwards.
 	CopyTransactions(ctx context.Context, want gtid.Set, w io.Writer) error
 	// MariaDB reports whether the server is a MariaDB, which needs other statements.
 	MariaDB() bool
@@ -42,8 +42,15 @@ type Client interface {
 type binlogClient struct{ *wire.Client }
 
 func (c binlogClient) CopyTransactions(ctx context.Context, want gtid.Set, w io.Writer) error {
-	return source.CopyTransactions(ctx, c.Client, want, w)
+	err := source.CopyTransactions(ctx, c.Client, want, w)
+	if errors.Is(err, source.ErrTorn) {
+		return ErrTorn
+	}
+	return err
 }
+
+// ErrTorn is source.ErrTorn as a refusal: a rewind must know what follows the errant transactions.
+var ErrTorn error = &RewindRefusal{Why: source.ErrTorn.Error()}
 
 // Conn is a connection to a managed server.
 type Conn struct {

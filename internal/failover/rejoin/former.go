@@ -144,7 +144,7 @@ func (a *Automatic) rewindByItself(ctx context.Context, s mysqlctl.Server, f ros
 	}
 	contents, err := a.examine(ctx, s, errant)
 	if err != nil {
-		return err
+		return leaveRefused(err)
 	}
 	if contents.RepeatsSession {
 		return &leftError{mayBeConfirmed + "one session has committed several of them", true}

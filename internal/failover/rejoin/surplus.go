@@ -60,7 +60,11 @@ func (j *Rejoiner) WriteSurplus(ctx context.Context, name string, w io.Writer) e
 	if err != nil {
 		return err
 	}
-	return j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
+	err = j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return c.CopyTransactions(ctx, surplus, w) })
+	if errors.Is(err, mysqlctl.ErrTorn) { // the file is complete
+		return nil
+	}
+	return err
 }
 
 // keepsErrant reports whether a server can be a replica with its errant transactions, because they are harmless.

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -205,6 +207,9 @@ func TestRewind(t *testing.T) {
 				f.crashes()
 			}
 			f.changedMeanwhile()
+			if flavour.MariaDB() {
+				f.torn()
+			}
 			f.refusals()
 		})
 	}
@@ -339,6 +344,25 @@ func (f *fixture) changedMeanwhile() {
 	f.must(f.reverse(f.engine))
 	f.write(mysqlctl.SetGTIDs(f.before.Version, f.plan.Keep)[0])
 	f.refused(f.reset(f.engine), "GTIDs have changed")
+}
+
+// torn: a torn event after the errant transactions prevents a rewind, but not their copy.
+func (f *fixture) torn() {
+	f.must(f.judge("UPDATE t SET a = a + 1"))
+	f.write("UPDATE t SET a = a + 1")
+	files, err := f.inst.BinlogFiles(f.Context())
+	f.must(err)
+	last := files[len(files)-1]
+	f.inst.Kill()
+	const xidAndMore = 80 // a checkpoint may follow the transaction
+	f.must(os.Truncate(filepath.Join(f.inst.DataDir, last.Name), int64(last.Size)-xidAndMore))
+	f.must(f.inst.Start(f.Context()))
+	var file bytes.Buffer
+	f.refused(mysqlctl.On(f.Context(), f.server, func(c mysqlctl.Conn) error {
+		return c.CopyTransactions(f.Context(), f.plan.Errant, &file)
+	}), "unreadable after")
+	_, err = parse(file.Bytes(), f.plan.Errant)
+	f.must(err)
 }
 
 func (f *fixture) refusals() {

@@ -2,6 +2,7 @@ package source
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,9 @@ import (
 // copyHeartbeat is how often a server sends a heartbeat while it skips transactions. The read
 // timeout of the connection must be longer.
 const copyHeartbeat = time.Second
+
+// ErrTorn means that a copy has all of its transactions, but that the server's binlog is unreadable after them.
+var ErrTorn = errors.New("its binlog is unreadable after the errant transactions, as after a crash during a write")
 
 // CopyTransactions writes transactions of a server to w as a binlog file, in the order of the
 // server's binlog. c must be a new connection, which cannot be used afterwards. The caller must
@@ -39,7 +43,11 @@ func CopyTransactions(ctx context.Context, c *wire.Client, want gtid.Set, w io.W
 		head: make([]byte, binlog.MaxWhole),
 	}
 	for !f.ended {
-		if err := f.next(); err != nil {
+		err := f.next()
+		if err != nil && f.tornAfter(err) {
+			return cmp.Or(f.out.Flush(), ErrTorn)
+		}
+		if err != nil {
 			return fmt.Errorf("read the binlog of the server: %w", err)
 		}
 	}
@@ -110,7 +118,14 @@ type copier struct {
 	hash    binlog.Hash
 	head    []byte // the first bytes of an event, MaxWhole at most
 	begun   bool   // the beginning of the file is written
+	whole   bool   // the file ends after a transaction or a format description
 	ended   bool   // the server has sent everything
+}
+
+// tornAfter reports whether an error of next is that of a torn file, and has left the copy complete.
+func (f *copier) tornAfter(err error) bool {
+	unreadable := wire.IsCode(err, wire.ErSourceFatalReadingBinlog) || errors.Is(err, binlog.ErrMalformed)
+	return unreadable && f.want.IsMaria() && f.whole && f.written.ContainsSet(f.want)
 }
 
 // next handles one payload.
@@ -181,6 +196,7 @@ func (f *copier) event(h binlog.Header) error {
 	if !format && !f.want.Contains(transaction) {
 		return nil
 	}
+	f.whole = false
 	if !f.begun {
 		if _, err := f.out.WriteString(binlog.Magic); err != nil {
 			return err
@@ -195,6 +211,7 @@ func (f *copier) event(h binlog.Header) error {
 	if effect.Ended && !f.written.Add(transaction) {
 		return fmt.Errorf("%w: the transaction %s comes twice", binlog.ErrMalformed, transaction)
 	}
+	f.whole = effect.Ended || format
 	return nil
 }
 
