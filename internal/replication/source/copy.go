@@ -124,8 +124,7 @@ type copier struct {
 
 // tornAfter reports whether an error of next is that of a torn file, and has left the copy complete.
 func (f *copier) tornAfter(err error) bool {
-	unreadable := wire.IsCode(err, wire.ErSourceFatalReadingBinlog) || errors.Is(err, binlog.ErrMalformed)
-	return unreadable && f.want.IsMaria() && f.whole && f.written.ContainsSet(f.want)
+	return unreadable(err) && f.want.IsMaria() && f.whole && f.written.ContainsSet(f.want)
 }
 
 // next handles one payload.
