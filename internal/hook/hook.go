@@ -176,7 +176,7 @@ type Link struct {
 	From  binlog.Position
 	Fixed bool
 	// Silence is the time without a packet after which the dump of a MariaDB may have failed at a torn event. It is
-	// 0 if the link cannot meet one.
+	// 0 for a request by GTID, and for one of the newest file.
 	Silence time.Duration
 	// Requested is closed when the request is sent.
 	Requested <-chan struct{}

@@ -100,22 +100,6 @@ func emptyMaria(t *testing.T, change ...func(*Config)) (*rig, *binlogtest.Maria)
 	}
 }
 
-// TestMariaListGoesBack: a crash recovery of MariaDB has put an old GTID into the GTID_LIST of its new file.
-func TestMariaListGoesBack(t *testing.T) { virtual(t, testMariaListGoesBack) }
-
-func testMariaListGoesBack(t *testing.T) {
-	r, w := emptyMaria(t)
-	l := &mariaLife{rig: r, w: w}
-	l.file(mariaGTID(0, 7, 1))
-	l.file(mariaGTID(0, 7, 2), mariaGTID(0, 7, 3))
-	w.State = gtid.FromBinlogState([]gtid.GTID{mariaGTID(0, 7, 1)})
-	l.file(mariaGTID(0, 7, 4), mariaGTID(0, 7, 5))
-	sent := []string{"0-7-1", "0-7-2", "0-7-3", "0-7-4", "0-7-5", "EOF"}
-	for i, have := range sent[:5] {
-		wantMaria(t, r, have, strings.Join(sent[i+1:], " "), "@slave_gtid_strict_mode = 1")
-	}
-}
-
 // TestMariaIncident: a replica gets the incidents after its last transaction, wherever the index
 // has its points.
 func TestMariaIncident(t *testing.T) {

@@ -119,12 +119,13 @@ type copier struct {
 	head    []byte // the first bytes of an event, MaxWhole at most
 	begun   bool   // the beginning of the file is written
 	whole   bool   // the file ends after a transaction or a format description
+	unknown bool   // a transaction is not in the server's state, so want may be incomplete: see stalelist.go
 	ended   bool   // the server has sent everything
 }
 
 // tornAfter reports whether an error of next is that of a torn file, and has left the copy complete.
 func (f *copier) tornAfter(err error) bool {
-	return unreadable(err) && f.want.IsMaria() && f.whole && f.written.ContainsSet(f.want)
+	return unreadable(err) && f.want.IsMaria() && f.whole && !f.unknown && f.written.ContainsSet(f.want)
 }
 
 // next handles one payload.
@@ -193,6 +194,7 @@ func (f *copier) event(h binlog.Header) error {
 	}
 	format := h.Type == binlog.TypeFormatDescription
 	if !format && !f.want.Contains(transaction) {
+		f.unknown = f.unknown || effect.Ended && !f.others.Contains(transaction)
 		return nil
 	}
 	f.whole = false

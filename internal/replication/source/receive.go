@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/stream"
 )
@@ -49,6 +50,7 @@ type receiver struct {
 	unnamed bool
 
 	numbers  *renumbering    // nil if the stream has the source's own files and positions
+	logged   *gtid.Set       // all transactions so far, if these are the files of a MariaDB: see correctList
 	types    binlog.Types    // event types that the cluster can store
 	newest   binlog.Types    // the same after an upgrade of all nodes to this release
 	checksum binlog.Checksum // checksum algorithm of artificial events before the first format description
@@ -445,6 +447,7 @@ func (r *receiver) whole(ctx context.Context, h *binlog.Header) error {
 		r.run.cutTo(begin)
 		return r.beginRepeated(ctx, h)
 	}
+	r.correctList(h, ev)
 	eff, err := r.tracker.Next(ev)
 	if err == nil && (h.Type == binlog.TypePreviousGTIDs || h.Type == binlog.TypeMariaGTIDList) {
 		err = r.run.sum.Head(ev, r.sum())
@@ -583,6 +586,9 @@ func (r *receiver) complete(ctx context.Context, h *binlog.Header, eff binlog.Ef
 	r.fresh, r.lastTime = true, max(r.lastTime, h.Timestamp)
 	r.run.event(eff)
 	r.effect = eff
+	if eff.Ended && r.logged != nil {
+		r.logged.Add(eff.GTID)
+	}
 	if eff.Boundary {
 		r.boundary = r.pos
 	}

@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/base/notify"
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/storage/stream"
@@ -211,6 +212,11 @@ func (r *receiver) place(f *facts, here standing, resume *stream.Resume) {
 		r.numbers = newRenumbering(*resume, f.maria, r.plan)
 		r.numbers.imported = here.imported.Intersect(f.purged)
 		r.numbers.beginDomains(f, here, r.plan)
+	} else if f.maria {
+		r.logged = new(gtid.Set)
+		if here.begins.Start == "" { // a new history need not continue the last one
+			*r.logged = resume.Executed.Clone()
+		}
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 // A crash can leave a torn event at the end of a binlog file: a part of it, or zeros. The crash recovery of MySQL
 // removes it. That of MariaDB rolls the transaction back, but keeps the bytes, so each dump fails there. The
-// GTID_LIST of the next file shows whether the unreadable end has a transaction.
+// GTID_LIST of the next file shows whether the recovery has found a transaction in the unreadable end.
 
 // tear is a place after which a dump has failed.
 type tear struct {
@@ -68,17 +68,17 @@ func (s *session) skipTorn(ctx context.Context, f *facts, here standing, p plan)
 		"a replica if they are not InnoDB, or if the machine has crashed without sync_binlog=1", p.at, name)}, nil
 }
 
-// emptyUpTo reports whether the server has no transaction between the tear and the beginning of the next file.
+// emptyUpTo reports whether the server lists no transaction between the tear and the beginning of the next file.
+// A stale GTID shows nothing about its domain (see stalelist.go), so the file must then end inside an event.
 func (t tear) emptyUpTo(next binlog.Position, f *facts, here standing) (bool, error) {
-	last, there, err := f.before(next)
-	if !there || slices.ContainsFunc(last.All(), func(g gtid.GTID) bool { return !here.executed.Contains(g) }) {
-		return false, err
+	listed, there, err := f.before(next)
+	if !there || listed.Equal(here.executed.Position()) {
+		return there, err
 	}
-	if same := f.endsAt(here, last); same || !t.truncated {
-		return same, nil
-	}
-	// If its crash recovery reads earlier files, too, MariaDB lists one of their GTIDs as the last one of a domain
-	// (seen with 10.11 and 11.8). A server that has really lost transactions no longer has them before the tear.
-	last, there, err = f.before(t.at)
-	return there && f.endsAt(here, last), err
+	atTear, there, err := f.before(t.at) // a server that has lost transactions cannot read up to there
+	return there && !slices.ContainsFunc(listed.All(), func(g gtid.GTID) bool {
+		last, _ := atTear.Last(domainOf(g.SID))
+		stale := t.truncated && g.GNO < last.GNO && here.executed.Contains(g)
+		return g != last && !stale
+	}), err
 }

@@ -111,6 +111,7 @@ func TestRealTornBeforeCheckpoint(t *testing.T) {
 			if st := r.st.Status(); st.Transactions != 7 || !st.Executed.Equal(r.state(r.inst)) {
 				t.Fatalf("got %d transactions up to %s, want 7", st.Transactions, st.Executed)
 			}
+			_ = checkMaria(t, r.st)
 
 			// With sync_binlog=0, a power loss can also take transactions that kingbus has.
 			end := r.st.Status().SourceEnd

@@ -56,8 +56,6 @@ func (c MariaChoice) Begins(i int, list gtid.Set) (have gtid.Position, ok bool) 
 	for g, in := range c.in {
 		if _, listed := list.Position().Last(domainOf(g)); in < i && !listed {
 			have.Remove(domainOf(g))
-		} else if 0 <= in && in < i && !list.Contains(g) { // a crash recovery of MariaDB can set its list back
-			return have, false
 		}
 	}
 	left := have.Clone()
