@@ -45,6 +45,7 @@ func TestStaleAfterTear(t *testing.T) {
 		"stale before":           {"0-1-8", "0-1-3", "0-1-3", false, true},
 		"lost":                   {"0-1-8", "", "0-1-3", true, false},
 		"further, reused domain": {"0-1-8 0-1-3", "0-1-3", "0-1-5", true, false},
+		"a domain less":          {"0-1-8 1-1-9", "0-1-8 1-1-9", "0-1-8", true, false},
 		"further, deleted":       {"0-1-8 1-1-9", "0-1-8", "0-1-8 1-1-2", true, false},
 	} {
 		torn, next := tear{binlog.Position{File: "b.1", Pos: 900}, tc.truncated}, binlog.Position{File: "b.2", Pos: 4}

@@ -72,11 +72,12 @@ func (s *session) skipTorn(ctx context.Context, f *facts, here standing, p plan)
 // A stale GTID shows nothing about its domain (see stalelist.go), so the file must then end inside an event.
 func (t tear) emptyUpTo(next binlog.Position, f *facts, here standing) (bool, error) {
 	listed, there, err := f.before(next)
-	if !there || listed.Equal(here.executed.Position()) {
+	if !there || len(here.deleted) == 0 && listed.Equal(here.executed.Position()) {
 		return there, err
 	}
 	atTear, there, err := f.before(t.at) // a server that has lost transactions cannot read up to there
-	return there && !slices.ContainsFunc(listed.All(), func(g gtid.GTID) bool {
+	sameDomains := len(atTear.All()) == len(listed.All())
+	return there && sameDomains && !slices.ContainsFunc(listed.All(), func(g gtid.GTID) bool {
 		last, _ := atTear.Last(domainOf(g.SID))
 		stale := t.truncated && g.GNO < last.GNO && here.executed.Contains(g)
 		return g != last && !stale
