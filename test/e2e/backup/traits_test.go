@@ -12,8 +12,11 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/store"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
@@ -57,6 +60,7 @@ func TestMariaTraits(t *testing.T) {
 	s.query(s.source, "USE d; CREATE EVENT paused"+event+"DISABLE DO DO 1; "+
 		"CREATE EVENT resumed"+event+"DISABLE DO DO 1")
 	s.awaitReplica(replica)
+	s.awaitEvent("`d`.`resumed`")
 	s.query(replica, "SET sql_log_bin = 0; INSERT INTO d.cache VALUES (1)")
 	slow, err := replica.Session(t.Context())
 	s.must(err)
@@ -188,4 +192,23 @@ func useKeyring(t *testing.T, o *mysqltest.Options, keys string) {
 		echo '{"path": "'"$1"'", "read_only": false}' >"$0/component_keyring_file.cnf"
 		shift 2; exec "$0/mysqld" "$@" --basedir="$base" --plugin-dir="$0"`
 	o.Through = []string{"/bin/sh", "-c", script, t.TempDir(), keys}
+}
+
+// awaitEvent waits until the archive knows a scheduled event of the source. The leader asks for them at intervals.
+func (s *site) awaitEvent(name string) {
+	key, err := os.ReadFile(s.archive[3])
+	s.must(err)
+	identities, err := archive.ParseIdentities(string(key))
+	s.must(err)
+	folder := store.Folder(strings.TrimPrefix(s.archive[1], "file://"))
+	a := archive.New(archive.Config{Store: folder, Identities: identities})
+	wait.For(s, "the event "+name, func() error {
+		settings, err := a.Settings(s.Context())
+		if err != nil {
+			return err
+		}
+		events, err := roster.Read(settings).Source.Events()
+		_, known := events[name]
+		return wait.That(known, "the archive has %v: %v", events, err)
+	})
 }

@@ -43,8 +43,10 @@ func (x *port) visible() {
 		t.Errorf("the status lacks the port:\n%s", out)
 	}
 	t.Log(other.Insist("source", "connections"))
+	other.Await("the networks", func(s api.Status) bool { return s.Port.Networks != "" })
 	x.node.Insist("config", "set", "primary-networks=")
 	x.must("DO 1")
+	other.Await("no networks", func(s api.Status) bool { return s.Port.Networks == "" })
 	if x.maria {
 		rig.Execute(t, x.db, "SET GLOBAL proxy_protocol_networks = '10.0.9.0/24, 127.0.0.0/8'")
 		out, _ = other.Run("check") // it fails for other goals
