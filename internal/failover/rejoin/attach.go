@@ -28,7 +28,8 @@ func NewRejoiner(f *fleet.Fleet, r Rewinder, a Archive) *Rejoiner { return &Rejo
 // first, because this node may not know the present source yet.
 func (j *Rejoiner) Attach(ctx context.Context, name string) error {
 	err := j.attach(ctx, name)
-	if err == nil || errors.Is(err, ErrSurplus) || errors.Is(err, mysqlctl.ErrNotReceiving) {
+	if err == nil || errors.Is(err, ErrSurplus) || errors.Is(err, roster.ErrNeedsCopy) ||
+		errors.Is(err, mysqlctl.ErrNotReceiving) {
 		j.awaitFenced(ctx, name)
 	}
 	if err == nil {
@@ -140,6 +141,9 @@ func (j *Rejoiner) AttachServer(
 			return err
 		}
 		stored := now().WithImported()
+		if err := j.checkHidden(ctx, server, st, stored); err != nil {
+			return err
+		}
 		surplus := st.Errant(stored)
 		if !surplus.IsEmpty() && !keepsErrant(ctx, c, st, stored) {
 			return errSurplus(server.Name, c.MariaDB(), surplus, now().Histories)

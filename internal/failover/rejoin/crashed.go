@@ -2,12 +2,17 @@ package rejoin
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -50,4 +55,33 @@ func (j *Rejoiner) noteCrash(ctx context.Context, s mysqlctl.Server) {
 		defer cancel()
 		_ = j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return j.crashedTables(ctx, c, s.Name) })
 	}
+}
+
+// checkHidden refuses a former MariaDB source whose binlog has a transaction that neither its GTID state nor kingbus
+// has. A crash recovery can set that state back.
+func (j *Rejoiner) checkHidden(ctx context.Context, s mysqlctl.Server, st instance.State, stored gtid.Set) error {
+	f, _ := j.fleet.Now().Former(s.Name)
+	if !s.Maria() || f.Pos == 0 || !st.ReadOnly { // on a writable server, the check could wait for a commit
+		return nil
+	}
+	known := stored.Clone()
+	known.AddSet(st.Executed)
+	var hidden gtid.GTID
+	err := j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) (err error) { // a large result ends the connection
+		if hidden, err = c.FirstBeyond(ctx, f.End(), known); hidden.Valid() {
+			st, err = c.State(ctx) // it may have been committed just now
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, wire.ErrResultTooLarge):
+		return nil
+	case err != nil:
+		return fmt.Errorf("look for errant transactions in its binlog: %w", err)
+	case hidden.Valid() && !st.Executed.Contains(hidden):
+		return roster.CopyAdvice(s.Name, true, fmt.Errorf("it has errant transactions from %s on, which a crash has "+
+			"removed from gtid_binlog_state. First copy %s and its later binlog files. kingbus can neither save "+
+			"nor rewind these transactions", hidden, f.File))
+	}
+	return nil
 }

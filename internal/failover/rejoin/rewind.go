@@ -161,6 +161,9 @@ func (j *Rejoiner) draftRewind(ctx context.Context, s mysqlctl.Server) (d draft,
 		if err != nil {
 			return err
 		}
+		if err := j.checkHidden(ctx, s, st, now.WithImported()); err != nil {
+			return err
+		}
 		d.UUID, errant = st.UUID, st.Errant(now.WithImported())
 		switch {
 		case st.UUID == mysqlctl.UUIDOf(now.Source):

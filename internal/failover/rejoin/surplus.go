@@ -43,6 +43,9 @@ func (j *Rejoiner) WriteSurplus(ctx context.Context, name string, w io.Writer) e
 		if err != nil {
 			return err
 		}
+		if err := j.checkHidden(ctx, s, st, now.WithImported()); err != nil {
+			return err
+		}
 		surplus = st.Errant(now.WithImported())
 		switch {
 		case strings.EqualFold(st.UUID, mysqlctl.UUIDOf(now.Source)):

@@ -97,7 +97,7 @@ func checkEnding(ctx context.Context, c mysqlctl.Conn, f roster.Former, errant g
 		}
 	}
 	switch last, err := c.LoggedIn(ctx, f.File); {
-	case wire.IsCode(err, erCommandFailed):
+	case wire.IsCode(err, wire.ErExecutingCommand): // the file is missing
 		return &leftError{mayBeConfirmed + "its binlog does not show a restart after the file " + f.File, true}
 	case err != nil:
 		return err
@@ -107,6 +107,3 @@ func checkEnding(ctx context.Context, c mysqlctl.Conn, f roster.Former, errant g
 	}
 	return nil
 }
-
-// erCommandFailed is the error of SHOW BINLOG EVENTS for a missing file (ER_ERROR_WHEN_EXECUTING_COMMAND).
-const erCommandFailed = 1220

@@ -133,7 +133,7 @@ func (m *machine) runRewind(sql string) (done bool, columns []string, rows [][]s
 		return true, nil, nil, nil
 	}
 	var number, pos int
-	_, other := fmt.Sscanf(sql, "SHOW BINLOG EVENTS IN 'binlog.%d' FROM %d LIMIT 500", &number, &pos)
+	_, other := fmt.Sscanf(sql, "SHOW BINLOG EVENTS IN 'binlog.%d' FROM %d LIMIT", &number, &pos)
 	switch {
 	case other == nil:
 		last := shown(slices.Contains(m.stops, number-1), "Stop", "Xid")
