@@ -50,7 +50,8 @@ func TestCopying(t *testing.T) {
 func TestCloning(t *testing.T) {
 	ctx := t.Context()
 	o := mysqltest.Options{Flavour: mysqltest.MySQL84, Own: true, Args: []string{"--plugin-load-add=mysql_clone.so"}}
-	_, donor := administered(t, o)
+	o.Args = append(o.Args, "--loose-clone-donor-timeout-after-network-failure=0") // no attempt to resume
+	from, donor := administered(t, o)
 	to, s := administered(t, o)
 	// The copy takes a minute with this bandwidth.
 	err := to.Exec(ctx, "SET GLOBAL clone_max_data_bandwidth = 1; "+
@@ -87,10 +88,7 @@ func TestCloning(t *testing.T) {
 		leave()
 		client.Wait()
 		during := cloning(true)
-		id, _ := to.QueryValue(ctx, "SELECT pid FROM performance_schema.clone_status") // KILL fails without it
-		if err := to.Exec(ctx, "KILL QUERY "+id); err != nil {
-			return err
-		}
+		from.Kill() // KILL QUERY for a CLONE can deadlock MySQL 8.4.2, in THD::shutdown_clone_vio
 		wait.For(t, "the failure", func() error { return cloning(false) })
 		return errors.Join(before, during)
 	})
