@@ -183,8 +183,17 @@ func checkRealTLS(t *testing.T, inst *mysqltest.Instance) {
 		},
 		{name: "sha256 TLS", user: "sha256", client: requireTLS},
 		{name: "sha256 wrong password", user: "sha256", client: wrong, fail: refusedWith(ErAccessDenied)},
-		{name: "unknown user", user: "nobody", client: requireTLS, fail: refusedWith(ErAccessDenied)},
+		{name: "unknown user", user: "nobody", client: requireTLS, fail: refusedWith(unknownUser(inst)...)},
 	})
+}
+
+// unknownUser returns the errors for an account that does not exist. MySQL picks a random plugin for it. In 8.4, that
+// can be mysql_native_password, which is disabled.
+func unknownUser(inst *mysqltest.Instance) []uint16 {
+	if strings.HasPrefix(inst.Server.Version, "8.4.") {
+		return []uint16{ErAccessDenied, ErPluginIsNotLoaded}
+	}
+	return []uint16{ErAccessDenied}
 }
 
 // checkRealSettings logs in without a password, through a socket, and to a database.
