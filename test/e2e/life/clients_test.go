@@ -3,6 +3,7 @@ package life
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
@@ -164,8 +165,10 @@ func (s *sequence) unproved(c client) bool {
 }
 
 // endsRetaken reports whether a client has nothing newer than a history that counts GTIDs as reused
-// without a comparison.
+// without a comparison. As in unproved, a transaction of a server that has written those GTIDs does not count.
 func (s *sequence) endsRetaken(c client) bool {
-	logged := func(e entry) bool { return e.gtid != "" && !e.imported && !s.missed[e.id] }
+	logged := func(e entry) bool {
+		return e.gtid != "" && !e.imported && !s.missed[e.id] && !strings.Contains(s.retakenGTIDs, writerOf(e.gtid))
+	}
 	return len(s.retaken) > 0 && !slices.ContainsFunc(c.ledger.without(s.retaken), logged)
 }

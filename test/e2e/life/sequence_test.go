@@ -45,6 +45,8 @@ type sequence struct {
 	doubtedIn  int // the same for the last one that counts purged transactions as reused
 	// retaken has the entries that kingbus has stored again, in a history that began without GTIDs.
 	retaken ledger
+	// retakenGTIDs has the lines of the plans that name the reused GTIDs of such histories.
+	retakenGTIDs string
 
 	pending
 	lastStep time.Time
@@ -260,8 +262,10 @@ func (s *sequence) obey(link api.Source) {
 	if s.doubtsPurged(out) {
 		s.doubtedIn = s.histories
 	}
-	if s.everOff && strings.Contains(out, "the source may have other transactions with these GTIDs") {
-		s.retaken = slices.Clone(s.ledger)
+	for line := range strings.Lines(out) {
+		if s.everOff && strings.Contains(line, "the source may have other transactions with these GTIDs") {
+			s.retaken, s.retakenGTIDs = slices.Clone(s.ledger), s.retakenGTIDs+line
+		}
 	}
 	s.mayStop, s.unseen = false, false
 	s.total["new history"]++
