@@ -35,6 +35,7 @@ func TestStateModel(t *testing.T) {
 				version: uint8(1 + seed%2),
 			}
 			h.source = binlogtest.Writer{UUID: testUUID, ServerID: 7, Checksum: binlog.ChecksumCRC32}
+			h.safe = clone(h.source) // the first proposal may be dropped
 			h.start()
 			for range 600 {
 				h.step()
