@@ -122,7 +122,7 @@ func (r *receiver) receive(ctx context.Context) error {
 				err = lost
 			}
 		}
-		r.publish()
+		r.report(false) // the first event may be the one that was refused
 		return err
 	}
 }

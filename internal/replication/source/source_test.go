@@ -599,7 +599,16 @@ func testWrongFileOnResuming(t *testing.T) {
 			binlog.UpdateChecksum(f.files[0].data[4 : 4+h.Length])
 		})
 		before := len(m.files[0].data)
-		p, _ = start(t, f.config(m))
+		cfg, started := f.config(m), make(chan struct{})
+		cfg.Random = func() float64 { // the connection has ended, and the status does not have its error yet
+			<-started
+			if st := p.Status(); st.Connected {
+				t.Errorf("the file is refused, but the link is %s at %s", st.State, st.Received)
+			}
+			return 0
+		}
+		p, _ = start(t, cfg)
+		close(started)
 		_ = awaitProblem(t, p, KindReset)
 		m.mu.Lock()
 		if got := len(m.files[0].data); got != before {

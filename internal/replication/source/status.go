@@ -187,11 +187,14 @@ func (p *Puller) setState(s State) {
 }
 
 // publish updates the status with what has arrived.
-func (r *receiver) publish() {
+func (r *receiver) publish() { r.report(r.stage == stageEvents) }
+
+// report is publish. Only accepted events change the state to streaming.
+func (r *receiver) report(accepted bool) {
 	p := r.s.p
 	now := p.cfg.Now()
 	p.update(func(st *Status) {
-		if r.stage == stageEvents && st.State != StateStreaming {
+		if accepted && st.State != StateStreaming {
 			st.State, st.Since, st.Heartbeats = StateStreaming, now, 0
 		}
 		if r.good {
