@@ -244,7 +244,7 @@ func testDifferences(t *testing.T, d *demo) {
 
 func TestInterrupted(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "kingbus")
-	if err := os.WriteFile(program, []byte("#!/bin/sh\n"), 0o700); err != nil {
+	if err := child.WriteScript(program, "#!/bin/sh\n", 0o700); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -293,7 +293,7 @@ func fakeKingbus(t interface{ Fatal(...any) }, dir, script string) *kingbus {
 		notice: func(string, ...any) {},
 		delay:  time.Millisecond,
 	}
-	if err := os.WriteFile(k.path, []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
+	if err := child.WriteScript(k.path, "#!/bin/sh\n"+script+"\n", 0o700); err != nil {
 		t.Fatal(err)
 	}
 	return k

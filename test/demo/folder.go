@@ -29,5 +29,5 @@ func (f folder) script(name, before string, command []string) error {
 		quoted[i] = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
 	}
 	text := "#!/bin/sh\n" + before + "exec " + strings.Join(quoted, " ") + ` "$@"` + "\n"
-	return os.WriteFile(f.File(name), []byte(text), 0o700)
+	return child.WriteScript(f.File(name), text, 0o700)
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"kingbus/internal/recovery/backup"
+	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -117,10 +118,7 @@ func (s *site) findsObstacles(newest string) {
 	s.restore(newest, "--to", "latest", "--dry-run")
 	mysqld, archive := s.mysqld, s.archive
 	s.mysqld = filepath.Join(s.work, "other")
-	syscall.ForkLock.RLock() // a child with the open script would keep it from running
-	err := os.WriteFile(s.mysqld, []byte("#!/bin/sh\necho mysqld Ver 8.1.0\n"), 0o755)
-	syscall.ForkLock.RUnlock()
-	s.must(err)
+	s.must(child.WriteScript(s.mysqld, "#!/bin/sh\necho mysqld Ver 8.1.0\n", 0o755))
 	rig.Wants(s.T, s.refused(), "MySQL 8.1.0")
 	rig.Wants(s.T, s.run(1, nil, "backup", "test"), "could not test", "MySQL 8.1.0")
 	s.mysqld, s.archive = mysqld, archive[:2]

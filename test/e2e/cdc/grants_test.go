@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"kingbus/test/kit/cdctest"
+	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
@@ -169,7 +170,7 @@ func (r *cdcRig) mysqldump() string {
 	dump := r.src.Tool(r.t.Context(), "mysqldump")
 	script := filepath.Join(r.dir, "mysqldump")
 	text := fmt.Sprintf("#!/bin/sh\nexec '%s' \"$@\"\n", strings.Join(dump.Args, "' '"))
-	if err := os.WriteFile(script, []byte(text), 0o755); err != nil {
+	if err := child.WriteScript(script, text, 0o755); err != nil {
 		r.t.Fatal(err)
 	}
 	return script

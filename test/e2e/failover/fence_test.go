@@ -11,6 +11,7 @@ import (
 	"time"
 
 	mysql "kingbus/internal/mysql/wire"
+	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -60,7 +61,7 @@ func holdAttach(t *testing.T) (setting string, release func()) {
 	hook := filepath.Join(t.TempDir(), "hook")
 	hold := hook + ".hold"
 	const script = "#!/bin/sh\n" + `while [ "$1" = after ] && [ -e "$0.hold" ]; do sleep 0.05; done`
-	if err := cmp.Or(os.WriteFile(hook, []byte(script), 0o700), os.WriteFile(hold, nil, 0o600)); err != nil {
+	if err := cmp.Or(child.WriteScript(hook, script, 0o700), os.WriteFile(hold, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	return "--switch-hook=" + hook, func() {

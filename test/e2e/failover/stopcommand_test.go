@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/input"
+	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/product"
@@ -54,7 +55,7 @@ func newStopCommand(t *testing.T) *stopCommand {
 
 func (s *stopCommand) write(name, text string) {
 	s.t.Helper()
-	if err := os.WriteFile(filepath.Join(s.dir, name), []byte(text+"\n"), 0o700); err != nil {
+	if err := child.WriteScript(filepath.Join(s.dir, name), text+"\n", 0o700); err != nil {
 		s.t.Fatal(err)
 	}
 }

@@ -47,12 +47,22 @@ func FreePort() (int, error) {
 	for range rangeSize {
 		port := ports.first + 1 + ports.given%(rangeSize-1)
 		ports.given++
-		var l net.Listener
-		if l, err = listen(port); err == nil {
-			return port, l.Close()
+		if err = probe(port); err == nil {
+			return port, nil
 		}
 	}
 	return 0, fmt.Errorf("no free port on 127.0.0.1: %w", err)
+}
+
+// probe returns an error if a port is in use.
+func probe(port int) error {
+	return withoutForks(func() error {
+		l, err := listen(port)
+		if err != nil {
+			return err
+		}
+		return l.Close()
+	})
 }
 
 func listen(port int) (net.Listener, error) {

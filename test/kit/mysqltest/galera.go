@@ -53,7 +53,7 @@ func StartGalera(t testing.TB, size int, opts Options) []*Instance {
 		addresses = append(addresses, fmt.Sprintf("127.0.0.1:%d", port))
 	}
 	scripts := t.TempDir()
-	if err := os.WriteFile(filepath.Join(scripts, "wsrep_sst_nothing"), []byte(transferScript), 0o700); err != nil {
+	if err := child.WriteScript(filepath.Join(scripts, "wsrep_sst_nothing"), transferScript, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	opts.Env = append([]string{"PATH=" + scripts + ":" + os.Getenv("PATH")}, opts.Env...)

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"kingbus/internal/base/input"
@@ -91,11 +90,8 @@ func (s *Server) Install(dir string, args ...string) (string, error) {
 	}
 	write := func(name, program string, last ...[]string) error {
 		text := "#!/bin/sh\nexec" + quoted(s.loader, []string{program}) + ` "$@"` + quoted(last...) + "\n"
-		return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755)
+		return child.WriteScript(filepath.Join(dir, name), text, 0o755)
 	}
-	// A process that is forked meanwhile would hold a script open, which then could not run.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
 	if s.Flavour.MariaDB() {
 		for _, tool := range []string{"mariadb-backup", "mbstream"} {
 			if err := write(tool, s.tools.find(tool)); err != nil {
