@@ -99,6 +99,8 @@ func (d *Dir) Remove() error {
 // Leave unlocks the directory, and keeps its files. Remove then does nothing. d may be nil.
 func (d *Dir) Leave() {
 	if d != nil && d.lock != nil {
+		// Close alone does not unlock while a new child has a copy of the file descriptor.
+		_ = syscall.Flock(int(d.lock.Fd()), syscall.LOCK_UN)
 		_ = d.lock.Close() // nothing was written through it
 		d.lock = nil
 	}

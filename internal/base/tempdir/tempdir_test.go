@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 )
 
@@ -29,4 +30,22 @@ func TestSweepRemovesOnlyAbandoned(t *testing.T) {
 	if want := []string{link, used.Path, foreign.Path}; err != nil || !slices.Equal(left, want) {
 		t.Errorf("got %v and %v, want %v", left, err, want)
 	}
+}
+
+// TestLeaveDuringFork: a new child has a copy of each file descriptor until its exec.
+func TestLeaveDuringFork(t *testing.T) {
+	d, err := New(t.TempDir(), "a-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	inherited, err := syscall.Dup(int(d.lock.Fd()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = syscall.Close(inherited) }()
+	d.Leave()
+	if d, err = Lock(d.Path); err != nil {
+		t.Fatal(err)
+	}
+	d.Leave()
 }

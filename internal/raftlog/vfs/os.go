@@ -88,7 +88,15 @@ func (OS) Lock(name string) (io.Closer, error) {
 		_ = f.Close()
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
-	return f, nil
+	return lockedFile{f}, nil
+}
+
+type lockedFile struct{ *os.File }
+
+// Close unlocks the file, also while a new child has a copy of the file descriptor.
+func (f lockedFile) Close() error {
+	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // if this fails, the lock ends with the last copy
+	return f.File.Close()
 }
 
 func flock(f *os.File) error {

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -30,4 +31,16 @@ func TestSpaceOf(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", name, got, tc.want)
 		}
 	}
+}
+
+// TestUnlockDuringFork: a new child has a copy of each file descriptor until its exec.
+func TestUnlockDuringFork(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "lock")
+	lock, err := OS{}.Lock(name)
+	must(t, err)
+	inherited, err := unix.Dup(int(lock.(interface{ Fd() uintptr }).Fd()))
+	must(t, err, lock.Close())
+	lock, err = OS{}.Lock(name)
+	must(t, err, unix.Close(inherited))
+	must(t, lock.Close())
 }

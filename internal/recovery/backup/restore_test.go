@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"kingbus/internal/recovery/backup/scratch"
@@ -35,6 +36,9 @@ func TestTarget(t *testing.T) {
 	writeFiles(t, dir, "lost+found/1")
 	wantError(t, first.guard(self), "")
 	wantError(t, second.guard(self), "another restore")
+	inherited, err := syscall.Dup(int(first.lock.Fd())) // as a new child has it until its exec
+	wantError(t, err, "")
+	defer func() { _ = syscall.Close(inherited) }()
 
 	data := filepath.Join(dir, scratch.DirPrefix+"1", "data")
 	files := []string{"a/t.ibd", "ibdata1", "mysql/db.frm"}

@@ -203,6 +203,8 @@ func syncTree(dir string) error {
 
 func (t *target) close() {
 	if t.lock != nil {
+		// Close alone does not unlock while a new child has a copy of the file descriptor.
+		_ = syscall.Flock(int(t.lock.Fd()), syscall.LOCK_UN)
 		_ = t.lock.Close() // nothing was written through it
 	}
 }
