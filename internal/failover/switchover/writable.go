@@ -11,8 +11,8 @@ import (
 )
 
 // fenceFormer fences the servers that a switch could not fence, as soon as they answer again. Such a
-// server may have run all the time without a connection to kingbus. It fences each of them only
-// once.
+// server may have run all the time without a connection to kingbus. It fences each of them once,
+// and again if the settings change before that is recorded.
 func (u *upkeep) fenceFormer(ctx context.Context, revision uint64) error {
 	now := u.fleet.Now()
 	if _, err := now.Servers(); err != nil {
@@ -32,7 +32,11 @@ func (u *upkeep) fenceFormer(ctx context.Context, revision uint64) error {
 			}
 		}
 		delete(u.stuck, name)
-		return u.fleet.Store.MarkFenced(ctx, name, revision) // this change of the settings wakes idle
+		err = u.fleet.Store.MarkFenced(ctx, name, revision) // this change of the settings wakes idle
+		if !u.fleet.Now().Of(name).Unfenced {
+			u.log.Info("the fence of a server is no longer pending", "server", name)
+		}
+		return err
 	}
 	return nil
 }

@@ -45,7 +45,8 @@ func TestRebuild(t *testing.T) {
 		rig.Execute(t, source, "INSERT INTO d.t VALUES (100), (101)")
 		rig.Restart(t, old)
 		rig.AwaitValue(t, old, "SELECT variable_source FROM performance_schema.variables_info WHERE "+
-			"variable_name = 'super_read_only'", "DYNAMIC") // kingbus fences it once
+			"variable_name = 'super_read_only'", "DYNAMIC") // kingbus has set it
+		awaitLastFence(t, n, old)
 		rig.Execute(t, old, "SET GLOBAL read_only = OFF; INSERT INTO d.t VALUES (99); SET GLOBAL super_read_only = ON")
 		if out, err := n.Run("server", "rejoin", old.Name); err == nil || !strings.Contains(out, "never got") {
 			t.Errorf("rejoin with a surplus: %v\n%s", err, out)

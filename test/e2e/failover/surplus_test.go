@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
 )
 
 // TestSurplus writes to the old source after a failover. kingbus saves these transactions as a
@@ -47,7 +49,7 @@ func TestSurplus(t *testing.T) {
 	if err := one.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	rig.AwaitValue(t, one, "SELECT @@GLOBAL.super_read_only", "1") // kingbus fences the old source
+	awaitLastFence(t, n, one)
 	// The transactions are in three files. One is larger than a packet, and the last file has no
 	// checksums.
 	must(one, `SET GLOBAL super_read_only = OFF; SET GLOBAL read_only = OFF;
@@ -85,6 +87,17 @@ func TestSurplus(t *testing.T) {
 	if !saved.Equal(surplus) || surplus.Count() != 5 {
 		t.Errorf("the file has the transactions %s, want the 5 of %s", saved, surplus)
 	}
+}
+
+// awaitLastFence waits until the leader has fenced a former source, and will not do so again.
+func awaitLastFence(t *testing.T, leader *rig.Node, former *mysqltest.Instance) {
+	t.Helper()
+	line := regexp.MustCompile(`is no longer pending".* server=` + former.Name + "\n")
+	wait.For(t, "the last fence of "+former.Name, func() error {
+		log, err := os.ReadFile(leader.Log)
+		return cmp.Or(err, wait.That(line.Match(log), "it is pending"))
+	})
+	rig.AwaitValue(t, former, "SELECT @@GLOBAL.super_read_only", "1")
 }
 
 // transactionsIn returns the GTIDs that mysqlbinlog finds in a file.
