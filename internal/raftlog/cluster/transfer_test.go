@@ -5,25 +5,17 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/wait"
 )
 
-// slowSync is a disk whose syncs take time.
-type slowSync struct{ vfs.FS }
+// slowApply is a state machine whose Apply takes time. A slow disk would sleep with the mutex of the
+// hard state, and virtual time stands still while a goroutine waits for a mutex.
+type slowApply struct{ StateMachine }
 
-func (s slowSync) Create(name string) (vfs.File, error) { return s.slow(s.FS.Create(name)) }
-
-func (s slowSync) OpenWrite(name string) (vfs.File, error) { return s.slow(s.FS.OpenWrite(name)) }
-
-func (slowSync) slow(f vfs.File, err error) (vfs.File, error) { return slowSyncFile{f}, err }
-
-type slowSyncFile struct{ vfs.File }
-
-func (f slowSyncFile) SyncData() error {
-	time.Sleep(5 * time.Millisecond)
-	return f.File.SyncData()
+func (m slowApply) Apply(entries []Entry) error {
+	time.Sleep(announceAfter)
+	return m.StateMachine.Apply(entries)
 }
 
 // TestTransferToNewVoter: a node ignores a transfer while it applies a membership change. The transfer
@@ -41,7 +33,9 @@ func testTransferToNewVoter(t *testing.T, gap time.Duration) {
 	for _, m := range []*member{one, two} {
 		m.change = func(c *Config) {
 			c.Heartbeat, c.Election, c.Patience = election/4, election, 0
-			c.FS = slowSync{c.FS}
+			if m == two {
+				c.Machine, c.Locked = slowApply{c.Machine}, func() bool { return true }
+			}
 		}
 		m.start()
 	}
