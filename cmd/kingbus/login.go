@@ -105,8 +105,7 @@ var errNoPassword = errors.New("no option file has the password")
 // isDenied reports whether another password could help. A server without TLS answers a wrong one by asking for it
 // in full, which the client refuses.
 func isDenied(err error) bool {
-	return wire.IsCode(err, wire.ErAccessDenied, wire.ErAccessDeniedNoPassword) ||
-		errors.Is(err, wire.ErrInsecurePassword)
+	return wire.LoginDenied(err) || errors.Is(err, wire.ErrInsecurePassword)
 }
 
 // unasked tries the password of the option files. At a socket, the server may also know the user without one.

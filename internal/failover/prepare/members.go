@@ -79,7 +79,7 @@ func (m Members) survey(ctx context.Context, addresses ...string) (p *Plan, mana
 			continue
 		}
 		if err := p.lookAtMember(ctx, s); err != nil {
-			if !isSource && !wire.IsCode(err, wire.ErAccessDenied) {
+			if !isSource && !wire.LoginDenied(err) {
 				err = fmt.Errorf("%w. To go on without this server, give --skip %s", err, input.Shell(s.Name))
 			}
 			return nil, nil, err

@@ -217,7 +217,7 @@ func (p *Plan) look(ctx context.Context, target mysqlctl.Server) (*server, error
 		}
 		return p.lookCloser(ctx, c, s)
 	})
-	if wire.IsCode(err, wire.ErAccessDenied, wire.ErHostNotPrivileged) {
+	if wire.LoginDenied(err) || wire.IsCode(err, wire.ErHostNotPrivileged) {
 		err = fmt.Errorf("%w. The administrator must be able to log in from this machine: see docs/prepare.md", err)
 	}
 	return s, err

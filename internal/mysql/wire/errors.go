@@ -111,6 +111,13 @@ func Alive(err error) bool {
 		errors.Is(err, ErrUntrusted)
 }
 
+// LoginDenied reports whether an error of a login can mean a wrong password or an unknown account. For an unknown
+// account, a server answers as an arbitrary plugin would: MariaDB's unix_socket, or the disabled mysql_native_password
+// of MySQL 8.4.
+func LoginDenied(err error) bool {
+	return IsCode(err, ErAccessDenied, ErAccessDeniedNoPassword, ErPluginIsNotLoaded)
+}
+
 // FailedInitConnect reports whether err is the reply to the first command of a session whose init_connect has failed.
 func FailedInitConnect(err error) bool {
 	const abortedConnection = 1184

@@ -61,7 +61,7 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		d := &donor{Server: s}
 		all = append(all, d)
 		err := mysqlctl.Patiently(nil).On(ctx, s, func(conn mysqlctl.Conn) error { return c.look(ctx, conn, d) })
-		if wire.IsCode(err, wire.ErAccessDenied) {
+		if wire.LoginDenied(err) {
 			err = fmt.Errorf("%w. `kingbus server prepare --backup-password-file FILE` creates the account", err)
 		}
 		if err != nil {

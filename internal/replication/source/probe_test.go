@@ -224,3 +224,15 @@ func testProbeWithSlowPassword(t *testing.T) {
 		t.Errorf("the source is healthy, and the probe says: %v", err)
 	}
 }
+
+// TestUnknownAccount: the errors that a server gives instead of 1045 get advice. They are no Problem, which would keep
+// the leader from asking the other nodes.
+func TestUnknownAccount(t *testing.T) {
+	for _, code := range []uint16{wire.ErAccessDeniedNoPassword, wire.ErPluginIsNotLoaded} {
+		err := loginProblem(&Config{}, wire.Errorf(code, "no"))
+		if !wire.IsCode(err, code) || !strings.Contains(err.Error(), "Check the user") ||
+			errors.As(err, new(*Problem)) {
+			t.Errorf("error %d: %#v", code, err)
+		}
+	}
+}

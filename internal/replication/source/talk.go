@@ -99,6 +99,9 @@ func loginProblem(cfg *Config, err error) error {
 			Action: "check the user, the password, and the hosts from which the account may log in",
 			Err:    err,
 		}
+	case wire.LoginDenied(err): // no Problem, so that the leader asks whether another node can log in
+		return fmt.Errorf("%w. Check the user, the hosts from which it may log in, its password, and its "+
+			"authentication plugin", err)
 	case wire.IsCode(err, wire.ErHostIsBlocked):
 		known := "" // the refusal replaces the greeting
 		if cfg.Stream != nil {
