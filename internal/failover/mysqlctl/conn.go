@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/neterr"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
@@ -33,12 +34,15 @@ type Client interface {
 	// CopyTransactions writes transactions from the binlog to w, as a binlog file. The file is complete
 	// only if the error is nil or ErrTorn. The connection cannot be used afterwards.
 	CopyTransactions(ctx context.Context, want gtid.Set, w io.Writer) error
+	// StartedWith and FirstBeyond are those of the package source. The connection cannot be used afterwards.
+	StartedWith(ctx context.Context, file string) (bool, error)
+	FirstBeyond(ctx context.Context, from binlog.Position, known gtid.Set) (gtid.GTID, error)
 	// MariaDB reports whether the server is a MariaDB, which needs other statements.
 	MariaDB() bool
 	Close() error
 }
 
-// binlogClient is a *wire.Client that can copy transactions.
+// binlogClient is a *wire.Client that can read the binlog.
 type binlogClient struct{ *wire.Client }
 
 func (c binlogClient) CopyTransactions(ctx context.Context, want gtid.Set, w io.Writer) error {
@@ -47,6 +51,14 @@ func (c binlogClient) CopyTransactions(ctx context.Context, want gtid.Set, w io.
 		return ErrTorn
 	}
 	return err
+}
+
+func (c binlogClient) StartedWith(ctx context.Context, file string) (bool, error) {
+	return source.StartedWith(ctx, c.Client, file)
+}
+
+func (c binlogClient) FirstBeyond(ctx context.Context, from binlog.Position, known gtid.Set) (gtid.GTID, error) {
+	return source.FirstBeyond(ctx, c.Client, from, known)
 }
 
 // ErrTorn is source.ErrTorn as a refusal: a rewind must know what follows the errant transactions.

@@ -141,7 +141,7 @@ func (j *Rejoiner) AttachServer(
 			return err
 		}
 		stored := now().WithImported()
-		if err := j.checkHidden(ctx, server, st, stored); err != nil {
+		if err := j.checkHidden(ctx, c, server.Name, st, stored); err != nil {
 			return err
 		}
 		surplus := st.Errant(stored)

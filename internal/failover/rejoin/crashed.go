@@ -2,7 +2,6 @@ package rejoin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -12,7 +11,6 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -57,29 +55,20 @@ func (j *Rejoiner) noteCrash(ctx context.Context, s mysqlctl.Server) {
 	}
 }
 
-// checkHidden refuses a former MariaDB source whose binlog has a transaction that neither its GTID state nor kingbus
-// has. A crash recovery can set that state back.
-func (j *Rejoiner) checkHidden(ctx context.Context, s mysqlctl.Server, st instance.State, stored gtid.Set) error {
-	f, _ := j.fleet.Now().Former(s.Name)
-	if !s.Maria() || f.Pos == 0 || !st.ReadOnly { // on a writable server, the check could wait for a commit
+// checkHidden refuses a former MariaDB source whose crash recovery has dropped errant transactions from its GTID state.
+func (j *Rejoiner) checkHidden(
+	ctx context.Context, c mysqlctl.Conn, name string, st instance.State, stored gtid.Set,
+) error {
+	f, _ := j.fleet.Now().Former(name)
+	if !c.MariaDB() || f.Pos == 0 || !st.ReadOnly { // on a writable server, the check could wait for a commit
 		return nil
 	}
-	known := stored.Clone()
-	known.AddSet(st.Executed)
-	var hidden gtid.GTID
-	err := j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) (err error) { // a large result ends the connection
-		if hidden, err = c.FirstBeyond(ctx, f.End(), known); hidden.Valid() {
-			st, err = c.State(ctx) // it may have been committed just now
-		}
-		return err
-	})
-	switch {
-	case errors.Is(err, wire.ErrResultTooLarge):
-		return nil
+	switch hidden, err := c.Hidden(ctx, f.End(), stored); {
 	case err != nil:
-		return fmt.Errorf("look for errant transactions in its binlog: %w", err)
-	case hidden.Valid() && !st.Executed.Contains(hidden):
-		return roster.CopyAdvice(s.Name, true, fmt.Errorf("it has errant transactions from %s on, which a crash has "+
+		return fmt.Errorf("look for errant transactions in its binlog after %s: %w. If this repeats, copy that file "+
+			"and the later ones, and rebuild the server", f.End(), err)
+	case hidden.Valid():
+		return roster.CopyAdvice(name, true, fmt.Errorf("it has errant transactions such as %s, which a crash has "+
 			"removed from gtid_binlog_state. First copy %s and its later binlog files. kingbus can neither save "+
 			"nor rewind these transactions", hidden, f.File))
 	}

@@ -228,6 +228,14 @@ func (m *machine) flush() {
 	m.executed, m.w.flushed = plus(m.executed, one), plus(m.w.flushed, one)
 }
 
+// StartedWith is true, because the model's servers never rotate.
+func (l *line) StartedWith(context.Context, string) (bool, error) { return true, nil }
+
+// FirstBeyond finds nothing, because the model's crashes leave the GTID state correct.
+func (l *line) FirstBeyond(context.Context, binlog.Position, gtid.Set) (gtid.GTID, error) {
+	return gtid.GTID{}, nil
+}
+
 // CopyTransactions writes a binlog file that has an event with a row if one of the transactions changes
 // data.
 func (l *line) CopyTransactions(_ context.Context, want gtid.Set, to io.Writer) error {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
 	"slices"
@@ -99,6 +98,8 @@ func set(t *testing.T, text string) gtid.Set {
 
 // fake is a MySQL server with a backup. As a replica, it applies everything at once.
 type fake struct {
+	mysqlctl.Client // nil, for the methods that read the binlog
+
 	users     *account.Store
 	stream    *stream.Stream
 	uuid      string
@@ -277,9 +278,6 @@ func (f *fake) ExecAll(ctx context.Context, statements ...string) error {
 	return nil
 }
 
-func (f *fake) CopyTransactions(context.Context, gtid.Set, io.Writer) error {
-	return errors.New("not here")
-}
 func (f *fake) Close() error  { return nil }
 func (f *fake) MariaDB() bool { return false }
 

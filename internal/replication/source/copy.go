@@ -130,17 +130,10 @@ func (f *copier) tornAfter(err error) bool {
 
 // next handles one payload.
 func (f *copier) next() error {
-	if err := f.conn.NextPayload(); err != nil {
-		return unexpected(err)
+	h, err := nextDumped(f.conn)
+	if f.ended = errors.Is(err, io.EOF); f.ended {
+		return nil
 	}
-	head, err := f.conn.Peek(1 + binlog.HeaderSize)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return unexpected(err)
-	}
-	if len(head) == 0 || head[0] != 0 {
-		return f.end(head)
-	}
-	h, err := binlog.ParseHeader(head[1:])
 	if err != nil {
 		return err
 	}
@@ -154,26 +147,40 @@ func (f *copier) next() error {
 	case h.Type.IsHeartbeat(), h.Artificial():
 		return nil
 	}
-	if err := f.conn.Discard(1); err != nil {
-		return unexpected(err)
-	}
 	return f.event(h)
 }
 
-// end handles a payload that is not an event.
-func (f *copier) end(head []byte) error {
-	n, last := f.conn.PacketRemaining()
+// nextDumped returns the header of the next event of a dump, or io.EOF. The whole event is still unread.
+func nextDumped(conn *wire.Conn) (h binlog.Header, _ error) {
+	if err := conn.NextPayload(); err != nil {
+		return h, unexpected(err)
+	}
+	head, err := conn.Peek(1 + binlog.HeaderSize)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return h, unexpected(err)
+	}
+	if len(head) == 0 || head[0] != 0 {
+		return h, dumpError(conn, head)
+	}
+	if h, err = binlog.ParseHeader(head[1:]); err != nil {
+		return h, err
+	}
+	return h, unexpected(conn.Discard(1))
+}
+
+// dumpError returns the error for a payload that is not an event.
+func dumpError(conn *wire.Conn, head []byte) error {
+	n, last := conn.PacketRemaining()
 	switch {
 	case len(head) == 0 || !last || n > maxWireEvent:
 	case head[0] == 0xff:
-		p, err := f.conn.Peek(n)
+		p, err := conn.Peek(n)
 		if err != nil {
 			return unexpected(err)
 		}
 		return wire.ParseError(p)
 	case head[0] == 0xfe && n < 9:
-		f.ended = true
-		return nil
+		return io.EOF
 	}
 	return fmt.Errorf("%w: a packet of %d bytes that is no event: %x", binlog.ErrMalformed, n, head)
 }

@@ -39,16 +39,21 @@ func (t *talk) requestMaria(want gtid.Set) (others gtid.Set, err error) {
 	if file == "" {
 		return others, fmt.Errorf("the server has removed the binlog files with the transactions %s", clip(want))
 	}
+	return executed.Subtract(want), t.requestToEnd(file, binlog.MagicSize)
+}
+
+// requestToEnd requests a dump from a MariaDB that ends at the end of its binlog.
+func (t *talk) requestToEnd(file string, pos uint32) error {
 	if _, err := t.present(true); err != nil {
-		return others, err
+		return err
 	}
-	request := dumpPosition(0, file, binlog.MagicSize)
+	request := dumpPosition(0, file, pos)
 	const flags, untilEnd = 5, 1 // BINLOG_DUMP_NON_BLOCK
 	binary.LittleEndian.PutUint16(request[flags:], dumpHeartbeatV2|untilEnd)
 	if err := t.c.Command(request); err != nil {
-		return others, fmt.Errorf("request the binlog: %w", err)
+		return fmt.Errorf("request the binlog: %w", err)
 	}
-	return executed.Subtract(want), nil
+	return nil
 }
 
 // listBefore returns the transactions before a binlog file of a MariaDB, which its GTID_LIST event names.

@@ -50,6 +50,11 @@ func TestMariaHiddenErrant(t *testing.T) {
 			must(one.Start(t.Context()))
 
 			refusesHidden(x, one.Name)
+
+			// After a later commit, the state covers the hidden GTID. kingbus still cannot save or rewind it.
+			awaitFenceRecorded(t, leader, one)
+			rig.Execute(t, one, "SET SESSION TRANSACTION READ WRITE; INSERT INTO d.t VALUES (4)")
+			refusesHidden(x, one.Name)
 		})
 	}
 }

@@ -92,12 +92,17 @@ func TestSurplus(t *testing.T) {
 // awaitLastFence waits until the leader has fenced a former source, and will not do so again.
 func awaitLastFence(t *testing.T, leader *rig.Node, former *mysqltest.Instance) {
 	t.Helper()
+	awaitFenceRecorded(t, leader, former)
+	rig.AwaitValue(t, former, "SELECT @@GLOBAL.super_read_only", "1")
+}
+
+func awaitFenceRecorded(t *testing.T, leader *rig.Node, former *mysqltest.Instance) {
+	t.Helper()
 	line := regexp.MustCompile(`is no longer pending".* server=` + former.Name + "\n")
 	wait.For(t, "the last fence of "+former.Name, func() error {
 		log, err := os.ReadFile(leader.Log)
 		return cmp.Or(err, wait.That(line.Match(log), "it is pending"))
 	})
-	rig.AwaitValue(t, former, "SELECT @@GLOBAL.super_read_only", "1")
 }
 
 // transactionsIn returns the GTIDs that mysqlbinlog finds in a file.
