@@ -1,9 +1,13 @@
 package health
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
+
+	"kingbus/internal/mysql/wire"
 )
 
 // Forever is the smallest rpl_semi_sync_source_timeout that counts as waiting forever.
@@ -63,6 +67,15 @@ func semiSyncCount(c *Case) Findings {
 		c.setting(name, "1", "semi-sync would wait for "+c.Variables[name]+" replicas, and kingbus counts as one"))
 }
 
+// tooEarly is an invalid value, which the server repeats in its error.
+const tooEarly = "ON before kingbus is connected"
+
+// NoSemiSyncReplica reports whether the statement that turns semi-sync on has failed for want of a replica.
+func NoSemiSyncReplica(err error) bool {
+	refusal, is := errors.AsType[*wire.Error](err)
+	return is && refusal.Code == wire.ErWrongValueForVar && strings.Contains(refusal.Message, tooEarly)
+}
+
 func semiSyncOff(c *Case) Findings {
 	name, schema := c.SemiSyncVariable("enabled"), "performance_schema"
 	if c.MariaDB() {
@@ -70,7 +83,7 @@ func semiSyncOff(c *Case) Findings {
 	}
 	f := c.setting(name, "ON", "semi-sync is off at the source ("+name+")")
 	// Commits would hang without a semi-sync replica, so the statement fails then.
-	f.SQL = []string{c.Set(name, fmt.Sprintf("(SELECT IF(variable_value > 0, 'ON', 'ON before kingbus is connected') "+
+	f.SQL = []string{c.Set(name, fmt.Sprintf("(SELECT IF(variable_value > 0, 'ON', '"+tooEarly+"') "+
 		"FROM %s.global_status WHERE variable_name = '%s')", schema, c.SemiSyncVariable("clients")))}
 	f.Next = "let kingbus follow it first; until then, the statement fails"
 	return when(!c.SemiSync, f)

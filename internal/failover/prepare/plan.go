@@ -300,11 +300,23 @@ func (p *Plan) planSemiSync() {
 			"Add nodes first, or give --no-semi-sync")
 	}
 	p.planAcknowledging()
-	p.addSQL(src, "turn semi-sync on: from now on, commits wait until kingbus has them", statements...)
+	p.addAt(src, "turn semi-sync on: from now on, commits wait until kingbus has them", statements,
+		func(ctx context.Context, op Operator) error { return p.enableSemiSync(ctx, op, statements) })
 	p.addWait("wait until kingbus has seen that", func(ctx context.Context) error {
 		view, err := p.connected(ctx)
 		if err == nil && view.SemiSync.State != semisync.StateWaiting {
 			err = fmt.Errorf("semi-sync: %s", view.SemiSync.State)
+		}
+		return err
+	})
+}
+
+// enableSemiSync waits for kingbus if the statements find it disconnected. It reconnects after a change of gtid_mode.
+func (p *Plan) enableSemiSync(ctx context.Context, op Operator, statements []string) error {
+	return await(ctx, op, func(ctx context.Context) error {
+		err := p.exec(ctx, p.source(), statements...)
+		if err != nil && !health.NoSemiSyncReplica(err) {
+			return Final(err)
 		}
 		return err
 	})
