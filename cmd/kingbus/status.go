@@ -217,7 +217,11 @@ func diskText(d api.Disk) string {
 // printArchiveStatus prints what `kingbus status` shows of the archive.
 func printArchiveStatus(row printRow, st api.Status) {
 	a := st.Archive
-	row("archive", "%s, %s, %s", printable(a.URL), count(a.Files, "whole file"), config.FormatSize(a.Bytes))
+	if a.Error != "" && a.Files == 0 { // nobody may have listed it
+		row("archive", "%s, size not known", printable(a.URL))
+	} else {
+		row("archive", "%s, %s, %s", printable(a.URL), count(a.Files, "whole file"), config.FormatSize(a.Bytes))
+	}
 	if !a.Newest.IsZero() && a.Backups.Any() {
 		row("  binlog", "%s to %s", timeText(a.Oldest), timeText(a.Newest))
 	} else if !a.Newest.IsZero() {

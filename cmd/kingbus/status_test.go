@@ -1,0 +1,22 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"kingbus/internal/admin/api"
+	"kingbus/internal/storage/archive/upload"
+)
+
+// TestArchiveSizeUnknown: without a leader, an archive must not look empty.
+func TestArchiveSizeUnknown(t *testing.T) {
+	for problem, want := range map[string]string{"": "0 whole files", "no leader is known": "size not known"} {
+		var out strings.Builder
+		printArchiveStatus(func(_, format string, args ...any) { fmt.Fprintf(&out, format, args...) },
+			api.Status{Archive: &upload.Status{Error: problem}})
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("got %q, want %q in it", &out, want)
+		}
+	}
+}
