@@ -21,8 +21,12 @@ func TestVariables(t *testing.T) {
 		3: {"kingbus_failover", "kingbus_reads_from"},
 		5: {"kingbus_archive_hold", "kingbus_archive_retain_age", "kingbus_archive_retain_size"},
 		7: {"kingbus_failover_limit", "kingbus_failover_delay", "kingbus_replica_max_lag", "kingbus_rejoin"},
+		8: {
+			"kingbus_archive_retain_monthly", "kingbus_archive_retain_yearly", "kingbus_backup_overdue",
+			"kingbus_primary_networks", "kingbus_leader_placement",
+		},
 	}
-	const lastReleased = 7
+	const lastReleased = 8
 	for format, names := range released {
 		for _, name := range names {
 			same := func(v formats.Variable) bool { return v.Name == name && v.Since == format && v.IgnoredBy == "" }

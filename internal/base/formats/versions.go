@@ -1,7 +1,7 @@
 package formats
 
 // Newest is the newest data format that this kingbus writes.
-const Newest = 8
+const Newest = 9
 
 // The data formats that introduced each feature. A node uses a feature only when its cluster
 // writes that format.
@@ -63,5 +63,6 @@ func Versions() []Version {
 		{7, "`skipped` in a `history`. Every leader knows rewinds, " +
 			"the steering of failovers, and backups"},
 		{8, "nothing. Every node knows the settings that are marked with 8, and `rejoin=rebuild`"},
+		{9, "nothing. Every node knows the settings that are marked with 9"},
 	}
 }

@@ -17,6 +17,7 @@ var eventTypes = []binlog.Types{
 	6: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	7: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	8: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
+	9: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 }
 
 // typesOf returns the event types of a cluster format. 0 stands for the newest format that this
