@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/base/keys"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/need"
@@ -38,6 +39,14 @@ func TestFormat7(t *testing.T) {
 	}
 }
 
+// TestFormat8 is the same for 37f32b75, with encrypted directories, table grants and named tokens.
+func TestFormat8(t *testing.T) {
+	t.Parallel()
+	if need.OwnNetwork(t) {
+		openStored(t, "format8", "mysql-grants", "mariadb-keys")
+	}
+}
+
 func openStored(t *testing.T, format string, names ...string) {
 	t.Helper()
 	for _, name := range names {
@@ -50,7 +59,13 @@ func openStored(t *testing.T, format string, names ...string) {
 			}
 			dir = filepath.Join(dir, name)
 			data, args := filepath.Join(dir, "data"), []string{"--node-name", "n1"}
-			printed(t, os.Args[0], nil, "inspect", data) // it fails if a checksum is wrong
+			inspect, token := []string{"inspect", data}, ""
+			if format >= "format8" {
+				key := "--data-key-file=" + filepath.Join(dir, "data.key")
+				inspect, args = append(inspect, key), append(args, key)
+				token = filepath.Join(data, "keys", keys.LocalTokenFile)
+			}
+			printed(t, os.Args[0], nil, inspect...) // it fails if a checksum is wrong
 			if strings.HasPrefix(name, "mysql") || format >= "format7" {
 				archive := []string{
 					"--archive", "file://" + filepath.Join(dir, "archive"),
@@ -65,7 +80,11 @@ func openStored(t *testing.T, format string, names ...string) {
 			}
 			for range 2 { // the second start reads what the first one has written
 				d := serveProgram(t, os.Args[0], data, args...)
+				d.ownToken = token
 				d.checkStored(want)
+				if token != "" {
+					d.checkStoredTokens(dir)
+				}
 				if code := d.stop(); code != 0 {
 					t.Fatalf("exit code %d", code)
 				}
@@ -83,6 +102,7 @@ func (d *daemon) checkStored(want []string) {
 		now.addStoredBinlog(d)
 		now.addStoredSettings(d)
 		now.addStoredServers(d)
+		now.addStoredTokens(d)
 		for _, line := range want {
 			if !now[line] {
 				return fmt.Errorf("the node lacks %q; it has %v", line, now)
@@ -157,11 +177,16 @@ func (s surface) addStoredSettings(d *daemon) {
 		Privileges         []string
 		TLS                bool `json:"require_tls"`
 		Locked             bool
+		Tables             []string
+		ReadsUser          string `json:"reads_user"`
+		OldPassword        bool   `json:"old_password"`
 	}
 	d.readJSON("user list", &accounts)
 	for _, a := range accounts {
 		s.add("account %s@%s %s tls=%v locked=%v: %s",
 			a.User, a.Host, a.Plugin, a.TLS, a.Locked, strings.Join(a.Privileges, ", "))
+		s.add("grants %s tables=%s reads_user=%s two_passwords=%v",
+			a.User, strings.Join(a.Tables, ","), a.ReadsUser, a.OldPassword)
 	}
 	var slots []struct {
 		Name, User, File string
@@ -199,8 +224,9 @@ func (s surface) addStoredServers(d *daemon) {
 	}
 	d.readJSON("server list", &servers)
 	for _, m := range servers {
-		s.add("server name=%s host=%s port=%d user=%s uuid=%s priority=%s",
+		line := fmt.Sprintf("server name=%s host=%s port=%d user=%s uuid=%s priority=%s",
 			m.Name, m.Host, m.Port, m.User, m.UUID, m.Priority)
+		s.add("%s", strings.TrimSuffix(line, " priority="))
 	}
 	var rewinds []struct {
 		Bytes, ID, Rows              int
@@ -224,5 +250,38 @@ func (s surface) addStoredServers(d *daemon) {
 	}
 	for user, p := range passwords.Rotated {
 		s.add("rotated %s current=%s", user, p.Current)
+	}
+}
+
+// addStoredTokens adds the named tokens, and the state of the shared ones.
+func (s surface) addStoredTokens(d *daemon) {
+	d.t.Helper()
+	var list struct {
+		Shared string
+		Tokens []struct {
+			Name, Created, Expires string
+			ReadOnly               bool `json:"read_only"`
+		}
+	}
+	d.readJSON("token list", &list)
+	s.add("token shared %s", list.Shared)
+	for _, t := range list.Tokens {
+		line := fmt.Sprintf("token name=%s read_only=%s created=%s expires=%s",
+			t.Name, map[bool]string{true: "True", false: "False"}[t.ReadOnly], t.Created, t.Expires)
+		s.add("%s", strings.TrimSuffix(line, " expires="))
+	}
+}
+
+// checkStoredTokens checks that a named token still works, and that those which were ended do not.
+func (d *daemon) checkStoredTokens(dir string) {
+	d.t.Helper()
+	for file, valid := range map[string]bool{
+		"monitor.token": true, "revoked.token": false, "data/keys/" + keys.TokenFile: false,
+	} {
+		token := strings.TrimSpace(string(read(d.t, filepath.Join(dir, file))))
+		_, err := api.OpGetStatus.Call(d.t.Context(), newClient("http://"+d.admin, token, nil).Client)
+		if (err == nil) != valid {
+			d.t.Errorf("the status with %s: %v", file, err)
+		}
 	}
 }

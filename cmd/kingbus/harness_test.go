@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -161,6 +162,7 @@ type daemon struct {
 	log          output
 	dir          string
 	mysql, admin string // addresses
+	ownToken     string // the file of a token that replaces the shared one
 }
 
 // serveNode starts `kingbus serve` on free ports and waits until it is ready.
@@ -239,7 +241,9 @@ func (d *daemon) awaitLogged(messages ...string) (lines []map[string]any) {
 }
 
 // tokenFile returns the path of the node's token.
-func (d *daemon) tokenFile() string { return filepath.Join(d.dir, "keys", keys.TokenFile) }
+func (d *daemon) tokenFile() string {
+	return cmp.Or(d.ownToken, filepath.Join(d.dir, "keys", keys.TokenFile))
+}
 
 // env returns the environment in which a command finds the node and its token.
 func (d *daemon) env() []string {

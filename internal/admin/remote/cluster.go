@@ -208,7 +208,7 @@ func (c Cluster) Automatic(ctx context.Context) (settings []string, err error) {
 	}
 	list, err := api.OpListVariables.Call(ctx, c.Client)
 	for _, v := range list {
-		unknown := !v.Set && st.Cluster.Format >= formats.Newest // an older cluster may not be able to store it
+		unknown := !v.Set && st.Cluster.Format >= formats.Rewind // an older cluster may not be able to store it
 		if (v.Setting == "failover" || v.Setting == "rejoin") && (v.Value != "off" || unknown) {
 			settings = append(settings, v.Setting)
 		}

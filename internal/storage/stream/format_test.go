@@ -46,7 +46,8 @@ const (
 	goldenFifth   = "testdata/folder-v5"
 	goldenSixth   = "testdata/folder-v6"
 	goldenSeventh = "testdata/folder-v7"
-	goldenGroup   = "testdata/folder-v8" // written by -update
+	goldenEighth  = "testdata/folder-v8"
+	goldenGroup   = "testdata/folder-v9" // written by -update
 )
 
 // fillGolden creates the content of the golden folders: two files, an aborted transaction, a large
@@ -126,7 +127,8 @@ func TestGoldenGroup(t *testing.T) {
 	bubble.Run(t, "format=5", func(t *testing.T) { testGoldenGroup(t, goldenFifth, 5) })
 	bubble.Run(t, "format=6", func(t *testing.T) { testGoldenGroup(t, goldenSixth, 6) })
 	bubble.Run(t, "format=7", func(t *testing.T) { testGoldenGroup(t, goldenSeventh, 7) })
-	bubble.Run(t, "format=8", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 8) })
+	bubble.Run(t, "format=8", func(t *testing.T) { testGoldenGroup(t, goldenEighth, 8) })
+	bubble.Run(t, "format=9", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 9) })
 }
 
 func testGoldenGroup(t *testing.T, folder string, format uint16) {

@@ -6,32 +6,54 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/product"
 	"kingbus/test/kit/rig"
 )
 
-// TestBackupOfFormat7: a backup that 0.5.0 has made is restored, with the binlog of a later failover.
-func TestBackupOfFormat7(t *testing.T) {
+// TestReleasedBackups restores the backups of earlier releases. That of 0.5.0 needs the binlog of a later
+// failover, and that of 0.6.0 has an encrypted table.
+func TestReleasedBackups(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
-	const stored = "internal/storage/stream/testdata/format7"
-	product.Track(t, stored)
+	t.Run("0.5.0", func(t *testing.T) {
+		restoreReleased(t, "format7/mariadb-backup", "20261231T153059Z-vnk23k", false)
+	})
+	t.Run("0.6.0", func(t *testing.T) {
+		restoreReleased(t, "format8/mariadb-keys", "20270102T095732Z-4zz2fy", true)
+	})
+}
+
+func restoreReleased(t *testing.T, name, id string, encrypted bool) {
+	stored := "internal/storage/stream/testdata/" + name
+	product.Track(t, filepath.Dir(stored))
 	s := &site{
 		T: t, flavour: mysqltest.MariaDB118, mysqld: mysqltest.Installed(t, mysqltest.MariaDB118),
 		work: mysqltest.OpenDir(t),
 	}
 	dir := t.TempDir()
-	s.must(child.Unpack(filepath.Join(product.Root(t), stored, "mariadb-backup.tar.zst"), dir))
-	file := func(name string) string { return filepath.Join(dir, "mariadb-backup", name) }
+	s.must(child.Unpack(filepath.Join(product.Root(t), stored+".tar.zst"), dir))
+	file := func(file string) string { return filepath.Join(dir, filepath.Base(name), file) }
 	s.archive = []string{"--archive", "file://" + file("archive"), "--archive-identity-file", file("archive.key")}
 
-	s.restore("20261231T153059Z-vnk23k", "--to", "latest")
+	s.restore(id, "--to", "latest")
+	queries := []string{"SELECT id, IFNULL(HEX(note), 'NULL') FROM shop.orders ORDER BY id"}
+	var args []string
+	if encrypted {
+		queries = append(queries, "SELECT * FROM shop.cards")
+		args = []string{
+			"--plugin-load-add=file_key_management",
+			"--file-key-management-filename=" + filepath.Join(s.target(), scratch.MariaKeyring),
+		}
+	}
+	restored := s.start("restored", s.target(), args...)
 	var got strings.Builder
-	const query = "SELECT id, IFNULL(HEX(note), 'NULL') FROM shop.orders ORDER BY id"
-	for _, row := range s.query(s.start("restored", s.target()), query) {
-		got.WriteString(strings.Join(row, "\t") + "\n")
+	for _, query := range queries {
+		for _, row := range s.query(restored, query) {
+			got.WriteString(strings.Join(row, "\t") + "\n")
+		}
 	}
 	want, err := os.ReadFile(file("rows.txt"))
 	s.must(err)

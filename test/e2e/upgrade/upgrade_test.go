@@ -22,8 +22,8 @@ var upgradeRestarts = flag.Bool("upgrade-restarts", false,
 func TestUpgrade(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
-	commits := []string{"00c2ead", "8913496", "7d8d7cd1", "6adc258d", "eb06ca6f"}
-	for _, commit := range need.More(t, commits[4:], commits) {
+	commits := []string{"00c2ead", "8913496", "7d8d7cd1", "6adc258d", "eb06ca6f", "37f32b75"}
+	for _, commit := range need.More(t, commits[5:], commits) {
 		t.Run(commit, func(t *testing.T) {
 			release := rig.BuildRelease(t, commit)
 			dir := rig.Dir(t)
