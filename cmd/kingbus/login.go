@@ -163,23 +163,30 @@ func (l *login) ways() ([]local.Server, error) {
 }
 
 // tls returns how the option files want a host to be verified. Their password must not get less protection.
+// Options that demand TLS apply to each host, and weaker ones only to the hosts that the files name.
 func (l *login) tls(host string) (mode wire.TLSMode, files wire.TLSFiles, err error) {
 	o := l.files.Options
-	if !o.IsFor(host, "") &&
-		!slices.ContainsFunc(l.files.Passwords, func(p optionfile.Password) bool { return p.IsFor(host, "") }) {
-		return mode, files, nil
-	}
-	files = wire.TLSFiles{CA: cmp.Or(l.flags.CA, o["ssl-ca"]), Cert: o["ssl-cert"], Key: o["ssl-key"]}
+	ca := cmp.Or(o["ssl-ca"], o["ssl-capath"])
+	files = wire.TLSFiles{CA: cmp.Or(l.flags.CA, ca), Cert: o["ssl-cert"], Key: o["ssl-key"]}
 	switch verify, set := o["ssl-verify-server-cert"]; {
 	case o["ssl-mode"] != "":
 		mode, err = wire.ParseTLSMode(o["ssl-mode"])
 	case set && !slices.Contains([]string{"0", "off", "false"}, strings.ToLower(verify)):
 		mode = wire.TLSVerifyIdentity
-	case files.CA != "":
+	case ca != "":
 		mode = wire.TLSVerifyCA
 	}
 	if err != nil {
 		return mode, files, fmt.Errorf("ssl-mode in the option files: %w. Correct it, or give --no-defaults", err)
+	}
+	for _, name := range []string{"ssl-crl", "ssl-crlpath", "ssl-fp", "ssl-fplist", "tls-fp", "tls-fplist"} {
+		if o[name] != "" {
+			l.tell("warning: kingbus does not check %s of the option files", name)
+		}
+	}
+	if mode < wire.TLSRequired && !o.IsFor(host, "") &&
+		!slices.ContainsFunc(l.files.Passwords, func(p optionfile.Password) bool { return p.IsFor(host, "") }) {
+		return wire.TLSPreferred, wire.TLSFiles{}, nil
 	}
 	if l.flags.CA != "" {
 		mode = max(mode, wire.TLSVerifyCA)

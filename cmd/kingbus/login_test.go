@@ -33,6 +33,13 @@ func TestLoginOrder(t *testing.T) {
 		{"host=db1\nssl_ca=ca", "db1:7", "", "ann:saved@db1:7 verify-ca ann:typed@db1:7 verify-ca"},
 		{"host=db1\nssl-mode=VERIFY_IDENTITY", "db1:7", "bob", "bob:typed@db1:7 verify-identity"},
 		{"host=db1\nssl-mode=DISABLED", "db2:7", "", "ann:typed@db2:7"},
+		{"ssl-mode=PREFERRED\nssl-ca=ca", "db2", "", "ann:typed@db2:3306"},
+		{"ssl-mode=REQUIRED\nport=7", "db2", "", "ann:typed@db2:3306 required"},
+		{"ssl-mode=VERIFY_IDENTITY\nssl-ca=ca", "db2", "", "ann:typed@db2:3306 verify-identity"},
+		{"host=db1\nssl-ca=ca", "db2", "", "ann:typed@db2:3306 verify-ca"},
+		{"ssl-capath=dir", "db2", "", "ann:typed@db2:3306 verify-ca"},
+		{"ssl-verify-server-cert", "db2", "", "ann:typed@db2:3306 verify-identity"},
+		{"ssl-mode=VERIFY", "db2", "", ""},
 	} {
 		var got []string
 		l := login{

@@ -96,6 +96,13 @@ func (s *site) checkLogins(t *testing.T) {
 		must(t, err)
 		rig.Execute(t, s.source, "GRANT ALL ON *.* TO peer@localhost IDENTIFIED VIA unix_socket AS '"+me.Username+"'")
 		run(0, repl, search+"--server localhost --user peer")
+	} else {
+		// The files name another host. The server's own CA has signed its certificate, but not for its address.
+		must(t, os.Symlink(filepath.Join(s.source.DataDir, "ca.pem"), filepath.Join(root, "0a1b2c3d.0")))
+		const options = "host=db9\nuser=repl\nssl-capath=.\n"
+		line := search + "--server " + s.source.Addr() + " --password-file " + rig.PasswordFile(t, root)
+		run(0, options, line)
+		names(t, run(1, options+"ssl-mode=VERIFY_IDENTITY", line), "certificate", "--no-defaults")
 	}
 
 	// The mistake is among the first 50 matches, so the time limit of the search cannot hide it.
