@@ -160,3 +160,15 @@ func TestKeepInCluster(t *testing.T) {
 		}
 	}
 }
+
+// TestExposedArchiveKey: the archive's key opens what the data key protects.
+func TestExposedArchiveKey(t *testing.T) {
+	key := keytest.Save(t, filepath.Join(t.TempDir(), "key"), keytest.New(t))
+	file := keytest.Save(t, filepath.Join(t.TempDir(), "archive.key"), keytest.New(t))
+	d := serveNode(t, t.TempDir(), "--data-key-command", "cat "+key,
+		"--archive", "file://"+t.TempDir(), "--archive-identity-file", file)
+	wait.For(t, "the warning", func() error {
+		r := d.call("check")
+		return wait.That(strings.Contains(r.stdout, "the archive's key as plain text in "+file), "%+v", r)
+	})
+}

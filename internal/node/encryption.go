@@ -134,6 +134,10 @@ func (n *Node) describeEncryption(failure error) {
 		Node: n.cfg.Peers.Name, Keys: n.stream.Cluster().Keys().PublicKeys(), PasswordFiles: n.passwordFiles(),
 		KeyBesideData: sameFilesystem(n.cfg.DataKey.File, n.cfg.DataDir), DerivedPassword: n.derivedPassword(),
 	}
+	if key := n.cfg.Archive.IdentityFile; sameFilesystem(key, n.cfg.DataDir) ||
+		sameFilesystem(key, "/") && !sameFilesystem(key, n.cfg.DataKey.File) {
+		e.ExposedArchiveKey = key
+	}
 	for _, name := range n.cfg.PasswordFiles() {
 		if !slices.Contains(e.PasswordFiles, name) {
 			e.MissingFiles = append(e.MissingFiles, name)

@@ -23,6 +23,9 @@ type Encryption struct {
 	DerivedPassword bool `json:"derived_password,omitempty"`
 	// KeyBesideData means that data-key-file is on the filesystem of the data directory.
 	KeyBesideData bool `json:"key_beside_data,omitempty"`
+	// ExposedArchiveKey is archive-identity-file, if it is on the filesystem of the data directory, or on the
+	// root filesystem without the data key.
+	ExposedArchiveKey string `json:"exposed_archive_key,omitempty"`
 	// Error is why the node cannot read its key again, or cannot complete a rotation.
 	Error string `json:"error,omitempty"`
 }
@@ -88,6 +91,14 @@ func (f *findings) encryptedNode(e Encryption) {
 			ID:   "data_key_beside_data",
 			Text: "the key of node " + e.Node + " is on the filesystem of its data, so a copy of that disk has both",
 			Next: "move data-key-file to another filesystem, or use data-key-command",
+		})
+	}
+	if e.ExposedArchiveKey != "" {
+		f.warn(health.Finding{
+			ID: "archive_key_beside_data",
+			Text: "node " + e.Node + " encrypts its data, but has the archive's key as plain text in " +
+				e.ExposedArchiveKey + ". That key opens the same rows and passwords in the archive",
+			Next: "move the file to a filesystem for secrets, change archive-identity-file, and restart the node",
 		})
 	}
 	if e.PlainBytes > 0 {

@@ -12,7 +12,7 @@ func TestEncryption(t *testing.T) {
 	const plain = "node_not_encrypted archive_not_encrypted"
 	flawed := Encryption{
 		Node: "n2", PlainBytes: 1, PasswordFiles: []string{"a.pw"}, DerivedPassword: true, KeyBesideData: true,
-		Error: "x",
+		Error: "x", ExposedArchiveKey: "archive.key",
 	}
 	for _, tc := range []struct {
 		variable        string
@@ -28,7 +28,8 @@ func TestEncryption(t *testing.T) {
 		{tables: true, archive: true, nodes: []Encryption{{Node: "n1"}, {Node: "n2"}}},
 		{
 			archive: true, nodes: []Encryption{{Node: "n1"}, flawed},
-			want: "derived_password data_key_fails data_key_beside_data plain_data password_file",
+			want: "derived_password data_key_fails data_key_beside_data archive_key_beside_data plain_data " +
+				"password_file",
 		},
 	} {
 		c := Cluster{Encryption: tc.nodes, Archive: &upload.Status{Node: "n1", Encrypted: tc.archive}}

@@ -195,7 +195,10 @@ func reports() []Record {
 		{Report, "attempt", 7, nil, "the server, the backlog and the last error of a failover that waits"},
 		{Report, "forwarded", 7, nil, "the connections of `primary-listen`, while another node runs a check"},
 		{Report, "port", 8, nil, "whether `primary-listen` of a node checks responses"},
-		{Report, "encryption", 8, nil, "the public keys of a node with a data key, and what it has as plain text"},
+		{
+			Report, "encryption", 8, map[string]uint16{"exposed_archive_key": 9},
+			"the public keys of a node with a data key, and what it has as plain text",
+		},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
 		{
 			Report, "voter", 7, map[string]uint16{"forwards": 8, "learner": 8},
