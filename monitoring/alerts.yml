@@ -2,14 +2,62 @@
 #
 #	scrape_configs:
 #	  - job_name: kingbus
+#	    scrape_interval: 10s
 #	    authorization: {credentials_file: /etc/prometheus/kingbus-token}
 #	    static_configs: [{targets: ['127.0.0.1:8307']}]
 #
 # All nodes of a cluster are in one job. A test compares the names with those of the program.
 # runbook_url names the installed page. Replace its beginning if you serve the docs elsewhere.
+# alertmanager.yml makes one page of the alerts of one outage.
 groups:
   - name: kingbus
+    interval: 10s
     rules:
+      - alert: KingbusWritesBlocked
+        # One node's view can be stale, so the leader or a majority must say so.
+        expr: >-
+          count by (job) (kingbus_verdict_info{writes="blocked"} and on (job, instance) kingbus_raft_leader == 1)
+          or count by (job) (kingbus_verdict_info{writes="blocked"}) > max by (job) (kingbus_cluster_voters) / 2
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "applications cannot write"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/outage.md"
+          next_step: "kingbus status says why, and what to do"
+      - alert: KingbusWritesUnsteady
+        # While the source loses packets, the verdict keeps changing. So the rule counts 40 bad seconds of 75.
+        # An unknown verdict is normal for a cluster that is stopped, or that never could tell.
+        expr: >-
+          count_over_time((
+            count by (job) (kingbus_verdict_info{writes="blocked"} or kingbus_verdict_info{writes="unknown", loss="unknown"})
+            > max by (job) (kingbus_cluster_voters) / 2
+          )[75s:5s]) >= 8
+          and on (job) max_over_time(kingbus_verdict_info{writes="free"}[1d])
+          unless on (job) kingbus_source_info{state=~"stopped.*"}
+        labels: {severity: critical}
+        annotations:
+          summary: "most of the time, applications cannot write, or kingbus cannot tell"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/outage.md#other-symptoms"
+          next_step: "check the network and the load of the source; kingbus events shows the interruptions"
+      - alert: KingbusCommitsUnprotected
+        # A cluster that has had no protection for a day is taken to run so on purpose.
+        expr: >-
+          (count by (job) (kingbus_verdict_info{loss="possible"} and on (job, instance) kingbus_raft_leader == 1)
+          or count by (job) (kingbus_verdict_info{loss="possible"}) > max by (job) (kingbus_cluster_voters) / 2)
+          and on (job) max_over_time(kingbus_verdict_info{loss="nothing"}[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "confirmed commits can now be lost with the source"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/semi-sync.md#strict-semi-sync"
+          next_step: "kingbus status says why; kingbus check has the fix"
+      - alert: KingbusFailoverHappened
+        expr: abs(time() - max by (job) (kingbus_failover_last_timestamp_seconds > 0)) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "a failover has replaced the source within the last hour"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/rejoin.md"
+          next_step: "kingbus events shows the cause, and kingbus server list whether the old source is a replica again"
       - alert: KingbusNodeDown
         expr: up{job="kingbus"} == 0
         for: 1m
@@ -45,7 +93,9 @@ groups:
           runbook_url: "file:///usr/share/doc/kingbus/docs/outage/source-lost.md"
           next_step: "kingbus status on the leader shows the error and the next step"
       - alert: KingbusSourceNeedsFailover
-        expr: kingbus_source_needs_failover == 1
+        # After a failed attempt, the next one may succeed.
+        expr: max by (job) (kingbus_source_needs_failover) == 1
+        for: 20s
         labels: {severity: critical}
         annotations:
           summary: "the source is lost, and kingbus does not replace it by itself"
@@ -226,20 +276,20 @@ groups:
           summary: "at this rate, the disk of {{ $labels.instance }} is full within a day"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#disk_full"
       - alert: KingbusCommitsSlow
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(kingbus_commit_seconds_bucket[5m]))) > 0.5
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(kingbus_commit_seconds_bucket[5m]))) > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "1% of the transactions take over {{ $value | humanizeDuration }} to be committed"
       - alert: KingbusAcknowledgementsSlow
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(kingbus_acknowledge_seconds_bucket[5m]))) > 1
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(kingbus_acknowledge_seconds_bucket[5m]))) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "1% of the commits at the source wait over {{ $value | humanizeDuration }} for kingbus"
           next_step: "the log of the leader lists slow transactions, and the step that took the time (--slow-commit)"
       - alert: KingbusSyncSlow
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(kingbus_log_sync_seconds_bucket[5m]))) > 0.25
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(kingbus_log_sync_seconds_bucket[5m]))) > 0.25
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -253,7 +303,7 @@ groups:
           summary: "{{ $labels.instance }} slows the source down to the speed at which the cluster commits"
           next_step: "check the syncs of the nodes, and the network between them"
       - alert: KingbusElections
-        expr: max by (job) (increase(kingbus_raft_elections_total[10m])) > 3
+        expr: sum by (job) (increase(kingbus_raft_unplanned_leaderships_total[10m])) > 3
         labels: {severity: warning}
         annotations:
           summary: "the leader of kingbus keeps changing"
@@ -338,7 +388,7 @@ groups:
           summary: "{{ $labels.instance }} refuses connections, because there are too many"
           next_step: "its log shows whether one address has many connections without a login; otherwise increase --max-connections"
       - alert: KingbusSlotFull
-        expr: max by (slot) (kingbus_slot_held_limit_ratio) > 0.8 and max by (slot) (kingbus_slot_connected) == 0
+        expr: max by (job, slot) (kingbus_slot_held_limit_ratio) > 0.8 and max by (job, slot) (kingbus_slot_connected) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -346,7 +396,7 @@ groups:
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#slot_filling"
           next_step: "start the consumer, or drop the slot: kingbus slot drop"
       - alert: KingbusSlotLost
-        expr: max by (slot) (kingbus_slot_lost) == 1
+        expr: max by (job, slot) (kingbus_slot_lost) == 1
         labels: {severity: critical}
         annotations:
           summary: "slot {{ $labels.slot }} has exceeded its limits, and its consumer may miss binlog"
@@ -393,6 +443,17 @@ groups:
           summary: "something does not work with the archive of kingbus"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#archive_fails"
           next_step: "kingbus status shows the error, and what to do"
+      - alert: KingbusArchiveStalled
+        # A store that hangs returns no error. An archive that catches up lacks less from time to time.
+        expr: >-
+          max by (job) (kingbus_archive_behind_seconds > kingbus_archive_lag_limit_seconds + 60
+          and resets(kingbus_archive_behind_bytes[1m]) == 0 and kingbus_raft_leader == 1)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the archive makes no progress"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#archive_fails"
+          next_step: "check the store, or its mount on the leader; an automatic rewind may wait for it"
       - alert: KingbusArchiveBehind
         expr: max by (job) (kingbus_archive_behind_seconds) > 300
         for: 10m

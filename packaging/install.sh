@@ -58,7 +58,8 @@ install)
 	# For the machines of MySQL. The operator installs them there.
 	copy "$share/kingbus/mysql" packaging/mysql/kingbus-stop.conf
 	install -m 755 packaging/mysql/kingbus-mysql-stop "$share/kingbus/mysql"
-	copy "$share/doc/kingbus" README.md CHANGELOG.md SECURITY.md LICENSE* monitoring/alerts.yml monitoring/dashboard.json
+	copy "$share/doc/kingbus" README.md CHANGELOG.md SECURITY.md LICENSE*
+	copy "$share/doc/kingbus" monitoring/alerts.yml monitoring/alertmanager.yml monitoring/dashboard.json
 	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg docs/*.png
 	for part in cdc format limits outage; do
 		copy "$share/doc/kingbus/docs/$part" docs/$part/*.md

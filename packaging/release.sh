@@ -42,7 +42,7 @@ for platform; do
 	GOOS=$os GOARCH=$arch "$GO" build -trimpath -ldflags "$LDFLAGS" -o "$tree/bin/kingbus" ./cmd/kingbus
 	GOOS=$os GOARCH=$arch packaging/licenses.sh >"$tree/LICENSES-THIRD-PARTY"
 	cp --parents README.md CHANGELOG.md SECURITY.md LICENSE docs/*.{md,svg,png} docs/*/*.md "$tree"
-	[ "$os" != linux ] || cp --parents monitoring/{alerts.yml,dashboard.json} \
+	[ "$os" != linux ] || cp --parents monitoring/{alerts.yml,alertmanager.yml,dashboard.json} \
 		packaging/{install.sh,{pre,post}{install,remove}.sh,kingbus*,backup.env,mysql/*} "$tree"
 	pack "$name" "$name.tar.gz"
 	[ "$os" = linux ] || continue

@@ -47,6 +47,7 @@ func (m *scrape) all() {
 	m.peers()
 	m.queues()
 	m.source()
+	m.outages()
 	m.semiSyncToSource()
 	m.hops()
 	m.stores()
@@ -197,8 +198,9 @@ func (m *scrape) source() {
 		func(give giver) { give(1, valid(s.Address), valid(s.State), valid(s.ServerUUID), valid(s.Version)) })
 	m.gauge("source_connected", "1 if this node is receiving the source's binlog.", truth(s.Connected))
 	m.gauge("source_needs_failover",
-		"1 if the source is lost, and kingbus does not replace it by itself, although kingbus_failover is auto.",
-		truth(s.NeedsFailover))
+		"1 if the source is lost, and kingbus does not replace it by itself, although kingbus_failover is auto. "+
+			"That includes failed attempts.",
+		truth(needsFailover(m.Status)))
 	m.gauge("failover_pause_seconds", "How long automatic failover is still paused; 0 if it is not.",
 		VerdictOf(s).Failover.PauseSeconds)
 	m.gauges("failover_estimate_seconds", "How long a failover would take now: the detection of a crash, and the "+
@@ -421,6 +423,8 @@ func (m *scrape) archive() {
 		func(a upload.Status) float64 { return truth(a.Error != "" || len(a.Differs) > 0) })
 	each("behind_seconds", "How long ago the archive last had everything; 0 if it has everything.",
 		func(a upload.Status) float64 { return a.BehindSeconds })
+	each("lag_limit_seconds", "How far the archive may be behind while this node leads (--archive-lag).",
+		func(upload.Status) float64 { return m.s.cfg.ArchiveLag.Seconds() })
 	each("behind_bytes", "Size of the binlog that the archive does not have yet.",
 		func(a upload.Status) float64 { return float64(a.BehindBytes) })
 	each("held_bytes", "Size of the expired binlog files that stay on the nodes because the archive lacks them.",

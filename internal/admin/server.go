@@ -75,6 +75,10 @@ type Config struct {
 	Enroll    Enroll // nil if the node has no CA
 	// Events returns the events of the cluster, sorted by time. It may be nil.
 	Events func() []journal.Event
+	// Unplanned is observe.Watcher.Unplanned. It may be nil.
+	Unplanned func() uint64
+	// ArchiveLag is --archive-lag.
+	ArchiveLag time.Duration
 	// Console returns the web pages. New calls it once. stopping is done when Shutdown begins.
 	Console func(stopping context.Context, answers Answers) Console
 	// Settings are the node's own settings. They may be empty.

@@ -78,6 +78,8 @@ func (n *Node) startAdmin() error {
 		Vouch:       n.witness.Vouch,
 		Group:       recordedGroup{n.stream.Cluster(), n},
 		Events:      n.journal.List,
+		Unplanned:   n.watcher.Unplanned,
+		ArchiveLag:  n.cfg.Archive.Lag,
 		Log:         log,
 		Metrics:     n.meter,
 		Version:     n.version,

@@ -47,7 +47,7 @@ def save(name, text):
 def scrape_config(monitor):
     """Returns the job of Prometheus for a ServiceMonitor."""
     job_label, selector, [endpoint] = fields(monitor["spec"], "jobLabel", "selector", "endpoints")
-    port, scheme, authorization, tls = fields(endpoint, "port", "scheme", "authorization", "tlsConfig")
+    port, _, scheme, authorization, tls = fields(endpoint, "port", "interval", "scheme", "authorization", "tlsConfig")
     [labels], [token] = fields(selector, "matchLabels"), fields(authorization, "credentials")
     ca, server_name = fields(tls, "ca", "serverName")
     [service] = get("services", "--selector", ",".join(f"{k}={v}" for k, v in labels.items()))["items"]

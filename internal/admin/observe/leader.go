@@ -74,10 +74,30 @@ func (w *Watcher) recordLeader(ctx context.Context, t *term, final bool) {
 		what += ", after " + t.vacancy.Round(time.Second).String() + " without a leader"
 	}
 	t.recorded = true
+	if old.ID != 0 && w.handoverTo(t) == nil { // without an old leader, this node has started, or that one was removed
+		w.unplanned.Add(1)
+	}
 	w.cfg.Recorder.Note(ctx, journal.Event{
 		Time: t.began, Kind: journal.LeaderChanged, What: what, By: by,
 		Cause: cmp.Or(cause, "not known: the previous leader is up, and has given no reason; its log may have one"),
 	})
+}
+
+// Unplanned returns how often this node has become the leader because of a fault.
+func (w *Watcher) Unplanned() uint64 { return w.unplanned.Load() }
+
+// handoverTo returns the announcement of a term, or nil.
+func (w *Watcher) handoverTo(t *term) *handover {
+	reports := []*handover{w.ownHandover()}
+	for _, h := range w.handovers.All() {
+		reports = append(reports, h)
+	}
+	for _, h := range reports {
+		if h != nil && h.Term+1 == t.number {
+			return h
+		}
+	}
+	return nil
 }
 
 // leaderCause returns why this node has replaced the old leader, or "" if that is not known yet.
@@ -88,14 +108,8 @@ func (w *Watcher) leaderCause(t *term, old cluster.MemberStatus) (cause, by stri
 	case w.id:
 		return "elected again after a time without a leader", ""
 	}
-	reports := []*handover{w.ownHandover()}
-	for _, h := range w.handovers.All() {
-		reports = append(reports, h)
-	}
-	for _, h := range reports {
-		if h != nil && h.Term+1 == t.number {
-			return h.Cause, h.By
-		}
+	if h := w.handoverTo(t); h != nil {
+		return h.Cause, h.By
 	}
 	switch m := w.cfg.Moved(); {
 	case m != nil && m.From == old.Name && m.At.Sub(t.began).Abs() <= causeWait:

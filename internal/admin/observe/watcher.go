@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/base/notify"
@@ -42,6 +43,7 @@ type Watcher struct {
 	cfg       Config
 	id        uint64 // of this node in Raft
 	handovers meta.Section[*handover]
+	unplanned atomic.Uint64
 
 	mu          sync.Mutex
 	announced   *handover // this node's report

@@ -180,6 +180,9 @@ func TestLeader(t *testing.T) {
 		time.Sleep(time.Second)
 		w.with(func() { w.moved = &detect.Move{From: "n1", To: "n2", At: time.Now(), Error: "no route"} })
 		w.expect(second + "handover, because n1 could not reach the source: no route")
+		if one, two := w.watchers[0].Unplanned(), w.watchers[1].Unplanned(); one != 1 || two != 1 {
+			t.Errorf("%d and %d unplanned leaderships, but neither the start nor the transfer counts", one, two)
+		}
 
 		w.with(func() { w.members[1].Up, w.members[1].Full = true, true })
 		w.elect(1)

@@ -13,6 +13,7 @@ spec:
       kingbus/nodes: "true"
   endpoints:
     - port: admin
+      interval: 10s
       scheme: https
       authorization:
         credentials: {name: {{ .Values.secret }}, key: admin-read-token}
