@@ -29,6 +29,7 @@ var readsText = map[string]string{
 	"kingbus.rootCommand": "pflag", "mysqlctl.mixedUp": "crypto/tls", "search.matches": "SQL",
 	"dump.start": "MySQL's text, in the words of MariaDB", "instance.readApplier": "MySQL",
 	"instance.readThreads": "MySQL", "instance.fits": "MySQL", "mysqlctl.FailedAt": "MySQL",
+	"instance.AwaitsLock":    "MySQL",
 	"backup.adviceAfterCopy": "the system's text in several errors of CLONE",
 }
 

@@ -80,7 +80,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "kingbus on {{ $labels.instance }} serves no replicas"
+          summary: "kingbus on {{ $labels.instance }} is not ready for replicas or applications"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#not_ready"
           next_step: "kingbus status shows the reasons"
       - alert: KingbusSourceLost

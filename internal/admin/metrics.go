@@ -92,7 +92,7 @@ func (m *scrape) gauges(name, help string, labels []string, collect func(giver))
 func (m *scrape) node() {
 	m.gauges("build_info", "Always 1. The labels have the version.", []string{"version", "go_version"},
 		func(give giver) { give(1, m.s.cfg.Version, m.s.cfg.GoVersion) })
-	m.gauge("ready", "1 if the node is ready to serve replicas.", truth(m.Ready))
+	m.gauge("ready", "1 if the node is ready for replicas and applications.", truth(m.Ready))
 	m.send(
 		prometheus.CounterValue,
 		"api_refused_total",

@@ -13,7 +13,9 @@ import (
 	"kingbus/internal/base/input"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/orphans"
 	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/failover/routing"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
 )
@@ -33,6 +35,8 @@ type port struct {
 	address   string
 	forwarder *primaryproxy.Forwarder // nil without primary-listen
 	networks  atomic.Pointer[input.Networks]
+	readiness *routing.Readiness
+	orphans   *orphans.Keeper
 }
 
 // allow puts the setting primary-networks into effect.

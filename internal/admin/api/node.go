@@ -7,7 +7,7 @@ var (
 	OpGetHealth = raw("GET /healthz", "getHealth", MayNothing,
 		"200 as long as the process is alive")
 	OpGetReadiness = read[Readiness]("GET /readyz", "getReadiness", MayNothing,
-		"200 if the node is ready to serve replicas, else 503. With the token, the response has the reasons")
+		"200 if the node is ready for replicas and applications, else 503. With the token, it has the reasons")
 	OpCheckPrimary = raw("GET /primary/{address}", "checkPrimary", MayNothing,
 		"For load balancers: 200 if the MySQL server at HOST:PORT is the current source, else 503")
 	OpCheckReplica = raw("GET /replica/{address}", "checkReplica", MayNothing,

@@ -37,6 +37,7 @@ func (f *findings) collect(c Cluster, servers func()) {
 		f.waits(c)
 		f.voters(c.Voters, c.Facts)
 		f.ports(c)
+		f.paths(c)
 		f.distantLeader(c)
 		servers()
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kingbus/internal/base/notify"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -17,13 +18,20 @@ type connection struct {
 	lane           *Lane
 	since          time.Time
 	login          *attempt
+	greeted        *notify.Broadcast // is notified of the greeting; nil afterwards
 
 	// state is busy, drained, or how long after since the connection fell silent.
 	state         atomic.Int64
-	sending       atomic.Bool  // a piece of a response is held, or on its way
-	received      atomic.Int64 // the bytes of the present response
-	inTransaction atomic.Bool  // known only without TLS
-	sessionEnded  atomic.Bool  // an idle client notices that only with its next request
+	sending       atomic.Bool   // a piece of a response is held, or on its way
+	received      atomic.Int64  // the bytes of the present response
+	inTransaction atomic.Bool   // known only without TLS
+	sessionEnded  atomic.Bool   // an idle client notices that only with its next request
+	left          atomic.Bool   // the client sends no more
+	id            atomic.Uint32 // see Session; 0 if it is not known
+
+	// CloseDead owns the rest. outages are those of client and server.
+	probed  bool
+	outages [2]outage
 }
 
 // The states of a connection that is not silent.
@@ -72,11 +80,17 @@ func (c requests) admit(piece []byte) error {
 func (requests) sent() {}
 
 func (c responses) admit(piece []byte) error {
+	if c.greeted != nil {
+		c.noteGreeting(piece)
+	}
 	c.sending.Store(true)
 	c.become(always)
 	c.received.Add(int64(cmp.Or(len(piece), longResponse)))
 	if err := c.lane.Response(); err != nil {
 		return err
+	}
+	if served := &c.lane.gate.counts.served; !served.Load() && !c.watched() {
+		served.Store(true)
 	}
 	c.login.observe(piece, false)
 	if status, ok := statusOf(piece); ok && c.login.tls.Load() == 0 {
@@ -122,17 +136,21 @@ func statusOf(piece []byte) (status uint16, ok bool) {
 func (c *connection) hangUp() { _ = c.client.SetReadDeadline(time.Now()) }
 
 // relay moves data until both directions have ended. first reports whether this node has closed the connection to
-// the source before the source did.
-func (c *connection) relay(s spares) (first bool, err error) {
+// the source before the source did. It calls drop if the source may keep the session.
+func (c *connection) relay(s spares, drop func()) (first bool, err error) {
 	ended, done := make(chan struct{}), make(chan error)
 	go func() {
 		err := s.transfer(c.server, c.client, requests{c})
+		c.left.Store(true)
 		if first = c.awaitClose(ended); first {
 			_ = c.server.CloseWrite()
 		}
 		done <- err
 	}()
 	err = s.transfer(c.client, c.server, responses{c})
+	if !c.endedBySource(err) {
+		drop()
+	}
 	_ = c.client.CloseWrite()
 	switch {
 	case errors.Is(err, errUnproven): // the session must not keep its locks until the client notices

@@ -169,8 +169,8 @@ func (g *Gate) settle(p Proof) {
 	}
 }
 
-// hold waits for a proof.
-func (g *Gate) hold(arrived time.Time) error {
+// hold waits for a proof. Only a probe has a shorter limit than holdTime.
+func (g *Gate) hold(arrived time.Time, limit time.Duration) error {
 	result := make(chan error, 1)
 	g.mu.Lock()
 	g.held[result] = arrived
@@ -184,12 +184,12 @@ func (g *Gate) hold(arrived time.Time) error {
 		return err
 	case <-g.ended:
 		return errUnproven
-	case <-time.After(holdTime):
+	case <-time.After(limit):
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.held, result)
-	if firstInMinute(&g.warned) {
+	if limit == holdTime && firstInMinute(&g.warned) {
 		g.log.Warn("closing connections of applications: the source may have confirmed commits that kingbus lacks",
 			"next_step", "`kingbus status` says why kingbus does not receive the binlog")
 	}
@@ -228,7 +228,7 @@ func (l *Lane) Response() error {
 	if p := g.proof.Load(); p.exempts() || silence < quick && now.Sub(p.Flow) < flowTime {
 		return nil
 	}
-	err := g.hold(now)
+	err := g.hold(now, holdTime)
 	g.counts.hold(time.Since(now), err)
 	return err
 }

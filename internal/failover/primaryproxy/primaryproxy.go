@@ -51,11 +51,14 @@ type Forwarder struct {
 	counts counts
 	gates  sync.WaitGroup // the goroutines of gate and route
 
+	sessions notify.Broadcast // see SessionsChanged
+	address  atomic.Value     // target, for Address
+
 	draining context.Context // ends when Drain begins
 	drain    context.CancelFunc
 	arriving atomic.Int64 // the accepted connections that are neither open nor refused yet
 
-	dialWarned, networkWarned atomic.Int64 // see firstInMinute
+	dialWarned, networkWarned, deadWarned atomic.Int64 // see firstInMinute
 
 	mu      sync.Mutex
 	target  string // host:port; "" while there is no source
@@ -63,6 +66,8 @@ type Forwarder struct {
 	route   *route // as gate
 	changed chan struct{}
 	open    map[*connection]struct{} // to target
+	dropped []droppedSession         // the newest of drops sessions
+	drops   int
 }
 
 // route has what the connections to one target share, besides their Gate.
@@ -97,9 +102,18 @@ func (f *Forwarder) Target(address string) {
 	}
 	f.log.Info("connections of applications go to another server",
 		"from", f.target, "to", address, "closed", len(f.open))
+	f.closeAll()
 	f.target = address
+	f.address.Store(address)
 	close(f.changed)
 	f.changed = make(chan struct{})
+}
+
+// closeAll ends the connections to the target, and what they share. The caller holds mu.
+func (f *Forwarder) closeAll() {
+	for c := range f.open {
+		f.drop(c)
+	}
 	if f.gate != nil { // first, because closing a connection waits for its held response
 		f.gate.Close()
 		f.gate = nil
@@ -240,7 +254,7 @@ func (f *Forwarder) newRoute(target string) *route {
 
 // pass connects a client with the source until one of them closes the connection, or refuses the client.
 func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
-	c := &connection{client: client}
+	c := &connection{client: client, greeted: &f.sessions}
 	r, why := f.connect(ctx, c)
 	f.arriving.Add(-1)
 	if why != "" {
@@ -249,7 +263,11 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
 	}
 	defer c.lane.Close()
 	defer f.forget(c)
-	first, err := c.relay(f.spares)
+	first, err := c.relay(f.spares, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.drop(c)
+	})
 	_ = c.server.Close()
 	if first {
 		r.dialer.closedFirst(c.server)

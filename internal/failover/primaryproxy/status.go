@@ -34,12 +34,16 @@ type Status struct {
 type counts struct {
 	forwarded, held, dropped atomic.Uint64
 	heldMicros               atomic.Int64
+	served, failed           atomic.Bool // since the last call of Traffic
 
 	mu      sync.Mutex
 	refused map[Reason]uint64
 }
 
 func (c *counts) refusal(why Reason) {
+	if why == SourceUnreachable {
+		c.failed.Store(true)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.refused == nil {
@@ -54,6 +58,7 @@ func (c *counts) hold(took time.Duration, err error) {
 	c.heldMicros.Add(took.Microseconds())
 	if err != nil {
 		c.dropped.Add(1)
+		c.failed.Store(true)
 	}
 }
 

@@ -90,10 +90,12 @@ func Summarize(f Facts, s Situation) Summary {
 	case WritesBlocked:
 		out.Headline, out.Writes.Since = "applications cannot write", cmp.Or(out.Writes.Since, s.Since)
 	default:
-		out.Headline = "not known whether applications can write"
+		out.Headline = unknownHeadline
 	}
-	return withShutOut(withBlockedPorts(out, f, s), f)
+	return withShutOut(withPaths(withBlockedPorts(out, f, s), f, s), f)
 }
+
+const unknownHeadline = "not known whether applications can write"
 
 const tooOld = "not known: this node is older than 0.4.0"
 

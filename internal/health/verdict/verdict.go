@@ -21,6 +21,9 @@ type Facts struct {
 	// responses. Ports are the nodes that report that they do not. No failover depends on either.
 	UncheckedPort bool
 	Ports         []Port
+	// Paths has each node with primary-listen. Orphans are those of the leader. No failover depends on either.
+	Paths   []Path
+	Orphans []Orphans
 	// Linked means that the leader receives the binlog. Stopped means that replication is stopped.
 	Linked, Stopped bool
 	// Stalled means that the source answers, but that its commits make no progress. They do not wait for

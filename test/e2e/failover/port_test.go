@@ -42,23 +42,37 @@ type port struct {
 	maria bool
 }
 
-func newPort(t *testing.T, maria bool) *port {
-	dir := rig.Dir(t)
+// portServer returns the options of a source with strict semi-sync.
+func portServer(maria bool) mysqltest.Options {
 	o := mysqltest.Options{Name: "db1", Persist: true, Args: []string{
 		"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-enabled=ON",
 		"--rpl-semi-sync-source-timeout=4294967295",
 	}}
-	manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: instance.ManageGrants}
 	if maria {
-		manager.Grants = instance.MariaManageGrants
 		o = mysqltest.Options{Name: "db1", Flavour: mysqltest.MariaDB118, Args: []string{
 			"--read-only=ON", "--log-slave-updates", "--rpl-semi-sync-master-enabled=ON",
 			"--rpl-semi-sync-master-timeout=4294967295", "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
 		}}
 	}
 	o.Args = append(o.Args, "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1")
-	x := &port{t: t, db: rig.StartSource(t, dir, o), maria: maria}
+	return o
+}
+
+func newPort(t *testing.T, maria bool) *port {
+	dir := rig.Dir(t)
+	x := &port{t: t, db: rig.StartSource(t, dir, portServer(maria)), maria: maria}
 	x.c = rig.NewCluster(t, dir, x.db, 3, "--failover=auto", "--primary-listen=127.0.0.1:0")
+	x.manage(dir)
+	return x
+}
+
+// manage makes the source a managed server, and creates the account of the application.
+func (x *port) manage(dir string) {
+	t := x.t
+	manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: instance.ManageGrants}
+	if x.maria {
+		manager.Grants = instance.MariaManageGrants
+	}
 	x.node = x.c.Nodes["n1"]
 	if err := x.db.CreateUser(t.Context(), manager); err != nil {
 		t.Fatal(err)
@@ -69,7 +83,6 @@ func newPort(t *testing.T, maria bool) *port {
 	rig.Execute(t, x.db, "CREATE DATABASE d; CREATE TABLE d.t (id INT); CREATE USER app IDENTIFIED BY 'app'; "+
 		"GRANT ALL ON d.* TO app")
 	x.awaitSafe()
-	return x
 }
 
 func (x *port) awaitSafe() {
