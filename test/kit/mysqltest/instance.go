@@ -41,6 +41,8 @@ type Options struct {
 	// Copy is a stopped instance of the same or an older flavour. The new one begins with a copy of its data
 	// folder, its server id and its uuid. So several tests can use what one server has recorded.
 	Copy *Instance
+	// DataDir is a new directory for the data, such as one on another disk. It needs Own. Close does not remove it.
+	DataDir string
 	// Own makes Start launch a server that no other test has used or will use: see Pooled.
 	Own bool
 	// Persist makes each start apply what SET PERSIST has stored, as servers do outside of tests.
@@ -62,7 +64,7 @@ type Instance struct {
 	Server   *Server
 	Name     string
 	Dir      string // folder of the instance, removed by Close
-	DataDir  string // data folder, in Dir
+	DataDir  string // data folder, usually in Dir
 	Socket   string // unix socket; root logs in there without password
 	Host     string // the address on which it listens, usually 127.0.0.1
 	Port     int    // TCP port on Host
@@ -128,7 +130,7 @@ func newInstance(ctx context.Context, server *Server, opts Options) (*Instance, 
 		Server:     server,
 		Name:       opts.Name,
 		Dir:        dir,
-		DataDir:    filepath.Join(dir, "data"),
+		DataDir:    cmp.Or(opts.DataDir, filepath.Join(dir, "data")),
 		Socket:     filepath.Join(dir, "mysql.sock"),
 		ErrorLog:   filepath.Join(dir, "error.log"),
 		Host:       cmp.Or(opts.Host, "127.0.0.1"),

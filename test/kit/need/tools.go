@@ -43,6 +43,7 @@ func Tools() []Tool {
 		{"python3", "python3-venv", "a CDC client"},
 		{"ip", "iproute2", "network partitions"},
 		{"nft", "nftables", "network partitions"},
+		{"mkfs.ext4", "e2fsprogs", "disks that hang or lose power"},
 		{"chromium", "chromium", "the console"},
 		{"age", "age", "a backup without kingbus"},
 		{"zstd", "zstd", "a backup without kingbus"},

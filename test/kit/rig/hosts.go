@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -32,6 +33,9 @@ type Host struct {
 	Name    string
 	Address string
 	space   string // name of the namespace
+
+	resolvers string      // the file that replaces /etc/resolv.conf, or ""
+	moved     atomic.Bool // see Hosts.Move
 }
 
 // spaces is how the names of all namespaces begin. The id of the process that made them follows.
@@ -76,6 +80,7 @@ ip -n %[2]s route add default via 198.18.%[4]d.1
 		ip saddr . ip daddr @silent drop
 		ip saddr . ip daddr @refused reject with tcp reset
 	}
+	chain drops { type filter hook forward priority filter; }
 }`)
 	return h
 }
@@ -142,20 +147,31 @@ func (h *Hosts) Cut(ways []Way, refuse bool) {
 	h.rules(fmt.Sprintf("%s; add element ip cuts %s { %s }", noCut, set, strings.Join(pairs, ", ")))
 }
 
+// Drop loses the packets that match an expression of nftables, until Heal or Cut. Each interface of the router has
+// the name of its host.
+func (h *Hosts) Drop(format string, args ...any) {
+	h.t.Helper()
+	h.rules("add rule ip cuts drops " + fmt.Sprintf(format, args...) + " drop")
+}
+
 // Heal ends the cut.
 func (h *Hosts) Heal() {
 	h.t.Helper()
 	h.rules(noCut)
 }
 
-const noCut = "flush set ip cuts silent; flush set ip cuts refused"
+const noCut = "flush set ip cuts silent; flush set ip cuts refused; flush chain ip cuts drops"
 
 // Through returns the command that runs a program on the host: see child.Through.
 func (h *Host) Through() []string {
 	if h == nil {
 		return nil
 	}
-	return []string{"ip", "netns", "exec", h.space}
+	command := []string{"ip", "netns", "exec", h.space}
+	if h.resolvers != "" { // `ip netns exec` gives the program mounts of its own
+		command = append(command, "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, h.resolvers)
+	}
+	return command
 }
 
 // Dial connects from the host.

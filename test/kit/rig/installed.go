@@ -3,10 +3,13 @@ package rig
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"testing"
 
+	"kingbus/test/kit/child"
 	"kingbus/test/kit/launch"
 	"kingbus/test/kit/wait"
 )
@@ -32,6 +35,27 @@ func NewInstalledClusterWith(t *testing.T, dir string, own map[string][]string, 
 	return c
 }
 
+// NewInstalledCluster sets up a node on each host that has a data directory in dataDirs. The nodes have the ports of
+// the manual, and know each other by name: see StartResolvers.
+func (h *Hosts) NewInstalledCluster(dir string, dataDirs map[string]string, initFlags ...string) *Cluster {
+	h.t.Helper()
+	c := &Cluster{T: h.t, Dir: dir, Nodes: map[string]*Node{}}
+	var machines []launch.Machine
+	for _, name := range slices.Sorted(maps.Keys(dataDirs)) {
+		m := c.machine(name)
+		m.MySQL, m.Primary, m.Admin, m.Peer = "0.0.0.0:3307", "0.0.0.0:3306", name+":8307", name+":8407"
+		m.DataDir, m.Flags = dataDirs[name], []string{"--admin-listen=0.0.0.0:8307", "--peer-listen=0.0.0.0:8407"}
+		n := c.Nodes[name]
+		n.Host, n.Dir, n.MySQLPort, n.AdminPort = h.All[name], m.DataDir, 3307, 8307
+		n.Listen, n.address, n.PrimaryListen = m.Peer, m.Peer, name+":3306"
+		machines = append(machines, m)
+	}
+	if err := launch.Install(machines, initFlags...); err != nil {
+		h.t.Fatal(err)
+	}
+	return c
+}
+
 // machine adds a node that is not installed yet.
 func (c *Cluster) machine(name string) launch.Machine {
 	c.T.Helper()
@@ -45,6 +69,7 @@ func (c *Cluster) machine(name string) launch.Machine {
 		MySQL: local(n.MySQLPort), Admin: local(n.AdminPort), Peer: n.Listen, Primary: n.PrimaryListen,
 		Run: func(input string, args ...string) (string, error) { return n.pipe(input, args...), nil },
 		Start: func(transport *http.Transport, _ string) error {
+			transport.DialContext = n.Host.Dial
 			n.Client.Transport = transport
 			n.Start()
 			return nil
@@ -59,7 +84,8 @@ func (n *Node) pipe(input string, args ...string) string {
 	defer cancel()
 	var out string
 	wait.For(n.T, "kingbus "+args[0]+" on "+n.Name, Paced(CommandPause, func() (err error) {
-		out, err = launch.Output(Command(ctx, n.T, append(args, "--config", n.Config)...), input)
+		cmd := Command(ctx, n.T, append(args, "--config", n.Config)...)
+		out, err = launch.Output(child.Through(n.Host.Through(), cmd), input)
 		return err
 	}))
 	return out

@@ -3,6 +3,8 @@
 // Each zone is a network namespace with one address on a TUN device. This process carries the packets between
 // them, and delays each one. No other network is reachable from a zone, and the machine's own network does not
 // change. The namespaces have no names, so they disappear with their last process.
+//
+// The package also has two other parts of an emulated machine: a Disk that can fail, and a resolver.
 package zones
 
 import (
