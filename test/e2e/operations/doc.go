@@ -1,5 +1,7 @@
 // Package operations is a soak test of operations, with the verdict under test. It has only tests.
 //
+// # Pairs of faults
+//
 // Three nodes manage two or three real servers, with kingbus_failover=auto. Applications try to write to
 // every server, and through the primary-listen of every node. They keep a ledger of what was confirmed.
 // Each round has these steps:
@@ -22,4 +24,16 @@
 // fails if a server blocks a node. At the end, the test gets a node blocked without its port, and follows the status.
 //
 // The seed determines the servers, the work, the faults and their times, but not which node is the leader.
+//
+// # Single faults
+//
+// TestSingleFaults runs each fault of hazards_test.go at each of its roles. A site is the production set-up on
+// machines with their own network and disk, with two resolvers and HAProxy. Each case has these steps:
+//
+//  1. Wait for a healthy cluster. Start the writers of the shop, and record the metrics.
+//  2. Apply the fault. Watch until each writer gets on, or until the status and a critical alert report the outage.
+//  3. Repair the fault. Wait until the cluster is healthy, and rejoin the replica if kingbus does not.
+//  4. Compare the ledger with the source, and the servers with each other.
+//
+// outcome_test.go has the oracle. A failed case does not end the run.
 package operations

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"testing"
 	"time"
 
@@ -67,14 +68,15 @@ func repeatCommand(t *testing.T, number int) string {
 }
 
 func TestMySQL(t *testing.T)   { soak(t, mysqltest.MySQL97) }
-func TestMariaDB(t *testing.T) { soak(t, mysqltest.MariaDB118) }
+func TestMariaDB(t *testing.T) { soak(t, mysqltest.MariaDB118, 2, 3, 5, 6, 7) }
 
-func soak(t *testing.T, flavour mysqltest.Flavour) {
+// soak runs the rounds. It leaves the fixed rounds with some numbers to `make soak`.
+func soak(t *testing.T, flavour mysqltest.Flavour, repetitions ...int) {
 	rig.Declare(t)
 	need.Root(t)
 	t.Parallel()
 	base := seed.Of(t)
-	plans := plansOf(t, base)
+	plans := plansOf(t, base, need.More(t, repetitions, nil))
 	x := newInstallation(t, flavour, base)
 	total := newSummary(&x.done)
 	t.Cleanup(func() { t.Logf("%s, seed %d: %s", x, base, total) })
@@ -89,10 +91,10 @@ func soak(t *testing.T, flavour mysqltest.Flavour) {
 }
 
 // plansOf returns the plans that the flags select.
-func plansOf(t *testing.T, base uint64) (plans []plan) {
+func plansOf(t *testing.T, base uint64, omitted []int) (plans []plan) {
 	if runsFixedRounds() {
 		for i, p := range fixedRounds {
-			if p.number = i + 1; *fixed == 0 || *fixed == p.number {
+			if p.number = i + 1; *fixed == 0 && !slices.Contains(omitted, p.number) || *fixed == p.number {
 				plans = append(plans, p)
 			}
 		}
