@@ -29,6 +29,7 @@ func (n *Node) startPaths() error {
 	n.port.orphans = orphans.New(orphans.Config{
 		Name: n.cfg.Peers.Name, Port: n.forwarder, Reports: &n.reports, Log: log, Host: n.hostAtSource,
 		Situation: n.orphanSituation, OnSource: n.pollSource, CatchUp: n.stream.CatchUp,
+		ReportNow: n.stream.ReportToAll,
 		Send: func(ctx context.Context, node string, l orphans.List) error {
 			return meta.AskMember(ctx, n.stream.Cluster(), node, requestSessions, l, new(struct{}))
 		},

@@ -196,7 +196,7 @@ func reports() []Record {
 		{Report, "forwarded", 7, nil, "the connections of `primary-listen`, while another node runs a check"},
 		{Report, "port", 8, nil, "whether `primary-listen` of a node checks responses"},
 		{Report, "forwarding", 9, nil, "whether `primary-listen` of a node can forward"},
-		{Report, "orphans", 9, nil, "the process of a node, and the orphaned sessions that the leader does not end"},
+		{Report, "orphans", 9, nil, "a node's newest forwarded sessions, and the orphans that the leader leaves"},
 		{
 			Report, "encryption", 8, map[string]uint16{"exposed_archive_key": 9},
 			"the public keys of a node with a data key, and what it has as plain text",

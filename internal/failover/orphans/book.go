@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"kingbus/internal/failover/primaryproxy"
 )
 
 const (
@@ -33,6 +35,10 @@ type session struct {
 	began, dropped time.Time
 }
 
+func sessionOf(source string, s primaryproxy.Session, now time.Time) session {
+	return session{key: key{source, s.ID, s.Port}, began: now.Add(-time.Duration(s.Seconds) * time.Second)}
+}
+
 // node is what is known about the sessions of one node.
 type node struct {
 	process int64
@@ -40,8 +46,9 @@ type node struct {
 	host    string
 	heard   time.Time
 	// silent counts the leader's seconds without a report. Unlike a clock, it stands while the leader is frozen.
-	silent        int
-	open, dropped []session
+	silent int
+	// listed are the open sessions of the last list, and recent those of the last report.
+	listed, recent, dropped []session
 	// Sessions that no list has may be orphans if they have been silent since before doubt, and if their id is at
 	// most newest. doubt is zero while there is nothing to look for. newest is 0 until the first look.
 	doubt  time.Time
@@ -50,6 +57,8 @@ type node struct {
 	harm   string
 	harmed time.Time
 }
+
+func (n *node) open() []session { return slices.Concat(n.listed, n.recent) }
 
 func (n *node) lost() bool { return n.silent >= lostAfter }
 
@@ -96,21 +105,24 @@ func (b *book) heard(name string) (at time.Time) {
 	return at
 }
 
-// hear notes a report of a node. process is 0 while the node starts, and for an older version.
-func (b *book) hear(name string, process int64, now time.Time) {
+// hear notes a report of a node. Its Process is 0 while the node starts, and for an older version.
+func (b *book) hear(name string, r report, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n := b.at(name, now)
-	if process != n.process {
-		for _, s := range n.open {
+	if r.Process != n.process {
+		for _, s := range n.open() {
 			n.drop(s, now)
 		}
 		if n.host != "" {
 			n.suspect(now)
 		}
-		n.process, n.uptime, n.open = process, 0, nil
+		n.process, n.uptime, n.listed = r.Process, 0, nil
 	}
-	n.heard, n.silent = now, 0
+	n.heard, n.silent, n.recent = now, 0, nil
+	for _, s := range r.Recent {
+		n.recent = append(n.recent, sessionOf(r.Source, s, now))
+	}
 }
 
 // take notes a list. Only the reports say which process runs, because a request can arrive late.
@@ -127,15 +139,14 @@ func (b *book) take(l List, now time.Time) error {
 		}
 		n.host = l.Host
 	}
-	n.uptime, n.open = l.Uptime, nil
+	n.uptime, n.listed = l.Uptime, nil
 	for source, some := range l.Sessions {
 		for _, listed := range some {
-			began := now.Add(-time.Duration(listed.Seconds) * time.Second)
-			s := session{key: key{source, listed.ID, listed.Port}, began: began}
+			s := sessionOf(source, listed, now)
 			if listed.Dropped {
 				n.drop(s, now)
 			} else {
-				n.open = append(n.open, s)
+				n.listed = append(n.listed, s)
 			}
 		}
 	}
@@ -154,7 +165,7 @@ func (b *book) tick(self string, s Situation, now time.Time) (due bool) {
 			n.silent++
 		}
 		_, listens := s.Ports[name]
-		used := len(n.open) > 0 || n.host != "" || listens && n.process == 0
+		used := len(n.listed)+len(n.recent) > 0 || n.host != "" || listens && n.process == 0
 		if used && n.silent == lostAfter {
 			n.suspect(n.heard.Add(lockTime))
 		}

@@ -75,12 +75,12 @@ type remains struct {
 func (b *book) remainsOf(name string, v view) (r remains) {
 	n, forwarded := b.nodes[name], map[uint32]bool{}
 	for _, other := range b.nodes {
-		for _, s := range other.open {
+		for _, s := range other.open() {
 			forwarded[s.id] = forwarded[s.id] || !other.lost() && s.source == v.Source
 		}
 	}
 	listed, host := map[key]session{}, cmp.Or(n.host, v.Ports[name].Host)
-	for _, s := range slices.Concat(n.open, n.dropped) {
+	for _, s := range slices.Concat(n.open(), n.dropped) {
 		if v.at.Sub(s.began) <= v.Uptime+time.Second {
 			listed[s.key] = s
 		}
@@ -167,7 +167,7 @@ func (b *book) hidden(s Situation) (left []verdict.Orphans) {
 	for _, name := range slices.Sorted(maps.Keys(b.nodes)) {
 		n := b.nodes[name]
 		n.dropped = nil
-		if m, member := s.Ports[name]; member && !m.Refuses && n.lost() && len(n.open) > 0 {
+		if m, member := s.Ports[name]; member && !m.Refuses && n.lost() && len(n.open()) > 0 {
 			left = append(left, verdict.Orphans{Node: name, Why: whyHidden})
 		} else {
 			n.doubt = time.Time{}

@@ -39,7 +39,7 @@ func newScene() *scene {
 		process(2, "manager", "k2", 3000, "Sleep", 5*time.Second),
 	}
 	s.locks = instance.RowLocks{Holders: map[string]bool{"7": true}, Waiters: map[string]bool{"8": true}}
-	s.hear("k2", 1, s.began)
+	s.hear("k2", report{Process: 1}, s.began)
 	s.list(1, time.Minute, primaryproxy.Session{ID: 7, Port: 4000, Seconds: 20})
 	return s
 }
@@ -58,7 +58,7 @@ func TestOrphans(t *testing.T) {
 	}{
 		"forwarded":        {false, func(*scene) {}, stays},
 		"dropped":          {false, func(s *scene) { s.list(1, time.Hour, dropped) }, ends},
-		"node restarted":   {false, func(s *scene) { s.hear("k2", 2, s.began) }, ends},
+		"node restarted":   {false, func(s *scene) { s.hear("k2", report{Process: 2}, s.began) }, ends},
 		"late list":        {false, func(s *scene) { s.list(3, time.Hour, dropped) }, stays},
 		"lost":             {true, func(*scene) {}, ends},
 		"older list":       {true, func(s *scene) { s.list(1, time.Second) }, ends},
@@ -73,6 +73,10 @@ func TestOrphans(t *testing.T) {
 		"emergency":        {true, func(s *scene) { s.Emergency = true }, whyAlive},
 		"unmanaged":        {true, func(s *scene) { s.Manages = false }, whyUnmanaged},
 		"statement":        {true, func(s *scene) { s.Clients[0].Command = "Query" }, whyRunning},
+		"only in a report": {true, func(s *scene) {
+			s.list(1, time.Hour)
+			s.hear("k2", report{Process: 1, Source: "db1", Recent: []primaryproxy.Session{{ID: 7, Port: 4000}}}, s.began)
+		}, ends},
 		"unread result": {true, func(s *scene) {
 			s.Clients[0].Command, s.Clients[0].State = "Query", "Sending to client"
 		}, ends},
@@ -81,7 +85,7 @@ func TestOrphans(t *testing.T) {
 		}, stays},
 		"all nodes restarted": {false, func(s *scene) {
 			s.nodes = nil
-			s.hear("k2", 2, s.began)
+			s.hear("k2", report{Process: 2}, s.began)
 			s.list(2, time.Millisecond)
 		}, whyUnlisted},
 	} {

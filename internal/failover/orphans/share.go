@@ -15,6 +15,7 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,8 @@ type Config struct {
 	Name    string
 	Port    *primaryproxy.Forwarder
 	Reports *meta.Reports
+	// ReportNow sends the report to all nodes. It must not wait.
+	ReportNow func()
 	// Send calls Receive at another node.
 	Send func(ctx context.Context, node string, l List) error
 	// Host asks the source for the host of this node in its process list.
@@ -69,14 +72,21 @@ func (l List) count() (n int) {
 type report struct {
 	// Process is another number after each start.
 	Process int64 `json:"process"`
+	// Recent are the newest sessions at the server Source. A report has them before their logins are complete.
+	Source string                 `json:"source,omitempty"`
+	Recent []primaryproxy.Session `json:"recent,omitempty"`
 	// Left is set by the leader.
 	Left []verdict.Orphans `json:"left,omitempty"`
 }
 
 const (
 	// listEvery, and listEach for each session, is the pause after a list. sendTime limits its request.
-	listEvery, listEach = 250 * time.Millisecond, 200 * time.Microsecond
+	listEvery, listEach = 500 * time.Millisecond, 200 * time.Microsecond
 	sendTime            = 3 * time.Second
+	// A report has up to maxRecent sessions that are younger than recentTime.
+	maxRecent, recentTime = 64, 3 * time.Second
+	// New sessions cause one report every reportEvery on average, and up to reportBurst at once.
+	reportEvery, reportBurst = 20 * time.Millisecond, 25
 )
 
 // Keeper shares the sessions of its node, and ends orphans while the node leads. It is safe for concurrent use.
@@ -87,6 +97,7 @@ type Keeper struct {
 	section meta.Section[report]
 	host    atomic.Pointer[string]
 	left    atomic.Pointer[[]verdict.Orphans]
+	recent  atomic.Pointer[report] // without Left
 	book    book
 }
 
@@ -95,14 +106,19 @@ func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, process: rand.Int64() | 1, started: time.Now()}
 	k.host.Store(new(""))
 	k.left.Store(new([]verdict.Orphans))
-	k.book.hear(cfg.Name, k.process, k.started)
+	k.recent.Store(&report{Process: k.process})
+	k.book.hear(cfg.Name, k.own(), k.started)
 	k.section = meta.NewSection[report](cfg.Reports, "orphans")
 	k.section.Report(k.own)
-	k.section.Watch(func(node string, r report) { k.book.hear(node, r.Process, time.Now()) })
+	k.section.Watch(func(node string, r report) { k.book.hear(node, r, time.Now()) })
 	return k
 }
 
-func (k *Keeper) own() report { return report{k.process, *k.left.Load()} }
+func (k *Keeper) own() report {
+	r := *k.recent.Load()
+	r.Left = *k.left.Load()
+	return r
+}
 
 func (k *Keeper) reportOf(node string) (report, bool) {
 	if node == k.cfg.Name {
@@ -136,6 +152,7 @@ func (k *Keeper) Share(ctx context.Context) error {
 	var senders sync.WaitGroup
 	defer senders.Wait()
 	senders.Go(func() { k.learnHost(ctx) })
+	senders.Go(func() { k.reportRecent(ctx) })
 	for started := map[string]bool{}; ctx.Err() == nil; notify.Pause(ctx, notify.Next(time.Second)) {
 		for _, node := range k.book.names() {
 			if !started[node] {
@@ -145,6 +162,31 @@ func (k *Keeper) Share(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// reportRecent reports new sessions at once. A short connection can hold a lock before any list has it.
+func (k *Keeper) reportRecent(ctx context.Context) {
+	var paid time.Time // the reports so far have used the budget up to this time
+	for ctx.Err() == nil {
+		changed, last := k.cfg.Port.SessionsChanged(), k.recent.Load()
+		next := &report{Process: k.process}
+		next.Source, next.Recent = k.cfg.Port.Newest(maxRecent, recentTime)
+		k.recent.Store(next)
+		var aged <-chan time.Time
+		if len(next.Recent) > 0 {
+			aged = time.After(time.Second)
+			if !slices.Equal(next.Recent, last.Recent) {
+				k.cfg.ReportNow()
+			}
+		}
+		paid = time.Now().Add(max(time.Until(paid), -reportBurst*reportEvery) + reportEvery)
+		notify.Pause(ctx, time.Until(paid))
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-aged:
+		}
+	}
 }
 
 // learnHost asks each source once how it names this node, when the port has been used.

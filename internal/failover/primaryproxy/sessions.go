@@ -1,7 +1,9 @@
 package primaryproxy
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 	"syscall"
 	"time"
 
@@ -60,6 +62,23 @@ func (f *Forwarder) drop(c *connection) {
 
 // SessionsChanged returns a channel that is closed when the next session begins, or is dropped.
 func (f *Forwarder) SessionsChanged() <-chan struct{} { return f.sessions.Wait() }
+
+// Newest returns the target, and a limited number of its newest open sessions below an age.
+func (f *Forwarder) Newest(limit int, age time.Duration) (target string, newest []Session) {
+	now := time.Now()
+	f.mu.Lock()
+	target = f.target
+	for c := range f.open {
+		if now.Sub(c.since) < age && c.id.Load() != 0 && !c.sessionEnded.Load() {
+			s := c.session()
+			s.Seconds = uint32(max(0, now.Sub(c.since)).Seconds())
+			newest = append(newest, s)
+		}
+	}
+	f.mu.Unlock()
+	slices.SortFunc(newest, func(a, b Session) int { return cmp.Compare(b.ID, a.ID) })
+	return target, newest[:min(len(newest), limit)]
+}
 
 // Sessions returns the open sessions, and those that were dropped since an earlier call has returned mark. They are
 // grouped by the address of their server.
