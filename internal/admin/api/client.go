@@ -21,6 +21,7 @@ import (
 	"syscall"
 	"time"
 
+	"kingbus/internal/base/lookup"
 	"kingbus/internal/storage/catalogue"
 )
 
@@ -58,7 +59,7 @@ func NewClient(cfg Config) *Client {
 	if cfg.Transport == nil {
 		cfg.Transport = &http.Transport{
 			Proxy:               nil, // nodes are never behind a proxy
-			DialContext:         (&net.Dialer{Timeout: connectTime}).DialContext,
+			DialContext:         lookup.Before((&net.Dialer{Timeout: connectTime}).DialContext),
 			TLSClientConfig:     cfg.TLS,
 			TLSHandshakeTimeout: connectTime,
 			DisableKeepAlives:   true,

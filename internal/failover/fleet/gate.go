@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"kingbus/internal/base/lookup"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
@@ -81,14 +83,14 @@ func (k gated) ChangeSettings(ctx context.Context, revision uint64, values roste
 
 // sameHost reports whether two names are known to have a common address.
 func sameHost(ctx context.Context, a, b string) bool {
-	ctx, cancel := context.WithTimeout(ctx, resolveTime)
+	ctx, cancel := context.WithTimeout(ctx, CheckTime)
 	defer cancel()
 	if a == b {
 		return true
 	}
-	first, _ := net.DefaultResolver.LookupHost(ctx, a)
-	second, _ := net.DefaultResolver.LookupHost(ctx, b)
-	return slices.ContainsFunc(first, func(ip string) bool { return slices.Contains(second, ip) })
+	first, _ := lookup.Addresses(ctx, a)
+	second, _ := lookup.Addresses(ctx, b)
+	return slices.ContainsFunc(first, func(ip netip.Addr) bool { return slices.Contains(second, ip) })
 }
 
 // check judges the server with the address or the UUID of s.

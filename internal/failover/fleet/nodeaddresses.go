@@ -2,10 +2,10 @@ package fleet
 
 import (
 	"context"
-	"net"
 	"net/netip"
 	"time"
 
+	"kingbus/internal/base/lookup"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
 )
@@ -21,7 +21,7 @@ func NodeAddresses(nodes []mysqlctl.Node, server string) (all []health.NodeAddre
 		nodes = []mysqlctl.Node{{Host: server}}
 	}
 	for _, n := range nodes {
-		found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", n.Host) // the rule reports a node without an address
+		found, _ := lookup.Addresses(ctx, n.Host) // the rule reports a node without an address
 		node := health.NodeAddress{Host: n.Host}
 		for _, ip := range found {
 			if !ip.Unmap().IsUnspecified() {

@@ -77,7 +77,7 @@ func (c Conn) AwaitReceiver(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		state, late := replica["Replica_IO_Running"], time.Now().After(end)
+		state, late := replica["Replica_IO_Running"], overdue(replica, end)
 		if receives(replica, late) {
 			return nil
 		}

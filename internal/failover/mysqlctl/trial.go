@@ -123,7 +123,7 @@ func (c Conn) trial(ctx context.Context, from Replication, options string) (fail
 		if i < 0 {
 			return nil, errors.New("another command has ended the test")
 		}
-		switch ch, late := st.Others[i], time.Now().After(end); {
+		switch ch, late := st.Others[i], overdue(st.Others[i], end); {
 		case receives(ch, late):
 			return nil, nil //nolint:nilnil // it has not failed
 		case late || ch["Replica_IO_Running"] == "No" || ch["Last_IO_Errno"] == erTLS:

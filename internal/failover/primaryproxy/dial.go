@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"kingbus/internal/base/lookup"
 )
 
 // The end of a TCP connection that closes first keeps its port for a minute, in the state TIME_WAIT. All
@@ -46,13 +48,13 @@ func (d *dialer) dial(ctx context.Context) (*net.TCPConn, error) {
 		how := net.Dialer{Timeout: dialTime, Control: sharePort}
 		if port := d.take(); port != 0 {
 			how.LocalAddr = &net.TCPAddr{Port: port}
-			server, err = how.DialContext(ctx, "tcp", d.address)
+			server, err = lookup.Before(how.DialContext)(ctx, "tcp", d.address)
 			if !lacksPort(err) {
 				return
 			}
 			how.LocalAddr = nil
 		}
-		server, err = how.DialContext(ctx, "tcp", d.address)
+		server, err = lookup.Before(how.DialContext)(ctx, "tcp", d.address)
 	})
 	dialing.Wait()
 	if err != nil {

@@ -118,7 +118,8 @@ func (u *upkeep) moveMaria(ctx context.Context, s mysqlctl.Server, last *steered
 	lost := !l.Read().Channel.Connected() && l.Read().Channel["Last_IO_Error"] != ""
 	starved := u.fleet.Starved(l)
 	to, other := mysqlctl.NextNode(l.Read().Channel, u.fleet.Host.Nodes())
-	if !lost && !starved || !other || !fleet.Due(last.at, fleet.StarvedAfter) || !u.movable(l.Read()) {
+	pause := fleet.StarvedAfter + mysqlctl.LookupTime(l.Read().Channel)
+	if !lost && !starved || !other || !fleet.Due(last.at, pause) || !u.movable(l.Read()) {
 		return nil
 	}
 	last.at = time.Now()

@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kingbus/internal/base/lookup"
 	"kingbus/internal/base/neterr"
 	"kingbus/internal/mysql/wire"
 )
@@ -247,7 +248,7 @@ func begin(ctx context.Context, cfg wire.ClientConfig, retry bool) *login {
 	in := &login{address: cfg.Address, retry: retry, cancel: cancel, done: make(chan struct{})}
 	connect := cfg.Dial
 	if connect == nil {
-		connect = new(net.Dialer).DialContext
+		connect = lookup.Dial
 	}
 	cfg.ConnectTimeout = pendingTime
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {

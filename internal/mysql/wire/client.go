@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/base/lookup"
 	"kingbus/internal/base/neterr"
 )
 
@@ -19,7 +20,7 @@ import (
 type ClientConfig struct {
 	Network string // "tcp" if empty, or "unix"
 	Address string // host:port, or the socket's path
-	// Dial replaces net.Dialer, for tests.
+	// Dial replaces lookup.Dial, for tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	User       string
@@ -109,7 +110,7 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	defer cancel()
 	dial := cfg.Dial
 	if dial == nil {
-		dial = (&net.Dialer{}).DialContext
+		dial = lookup.Dial
 	}
 	nc, err := dial(ctx, cfg.Network, cfg.Address)
 	if err != nil {

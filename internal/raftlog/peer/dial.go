@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"kingbus/internal/base/lookup"
 	"kingbus/internal/base/neterr"
 )
 
@@ -27,7 +28,7 @@ type Config struct {
 	// Compression compresses connections that carry log entries, if the peer has Compression set,
 	// too.
 	Compression bool
-	// Dial replaces net.Dialer if set.
+	// Dial replaces lookup.Dial if set.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// HandshakeTimeout limits connecting, TLS and both hellos together; 5 s if 0.
 	HandshakeTimeout time.Duration
@@ -43,7 +44,7 @@ const (
 
 func (cfg Config) withDefaults() Config {
 	if cfg.Dial == nil {
-		cfg.Dial = (&net.Dialer{}).DialContext
+		cfg.Dial = lookup.Dial
 	}
 	if cfg.HandshakeTimeout <= 0 {
 		cfg.HandshakeTimeout = defaultHandshakeTimeout

@@ -55,6 +55,7 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/base/lookup"
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/dialer"
@@ -281,7 +282,7 @@ func New(cfg Config) (*Puller, error) {
 		cfg.maxAsk = 1<<32 - 1
 	}
 	if cfg.Dial == nil {
-		cfg.Dial = new(net.Dialer).DialContext
+		cfg.Dial = lookup.Dial
 	}
 	p := &Puller{
 		cfg:       cfg,

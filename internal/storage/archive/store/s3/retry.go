@@ -15,6 +15,7 @@ import (
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/smithy-go"
 
+	"kingbus/internal/base/lookup"
 	"kingbus/internal/storage/archive/store"
 )
 
@@ -209,7 +210,7 @@ func regionOf(err error) string {
 
 // impatient ends requests without progress.
 func (b *bucket) impatient(t *http.Transport) {
-	dial := t.DialContext
+	dial := lookup.Before(t.DialContext)
 	t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := dial(ctx, network, address)
 		if err != nil {

@@ -1,0 +1,40 @@
+package node
+
+import (
+	"context"
+	"net"
+
+	"kingbus/internal/base/lookup"
+)
+
+// keepNames keeps the addresses of the servers and of the other nodes, for an outage of the resolvers.
+func (n *Node) keepNames() error {
+	n.background("look-ups", func(ctx context.Context) error {
+		lookup.Keep(ctx, n.namesInUse)
+		return nil
+	})
+	return nil
+}
+
+// namesInUse returns HOST:PORT of all that this node would need in a failover, or for a forwarded read.
+func (n *Node) namesInUse() []string {
+	all := []string{n.variables.Values().ReadsFrom}
+	if f := n.following.Load(); !f.setting.Stopped {
+		all = append(all, f.source.Addr())
+	}
+	for _, m := range n.stream.Cluster().Members() {
+		if !m.Self {
+			all = append(all, m.Address)
+		}
+	}
+	servers, _ := n.roster.Servers() // the runner logs the error
+	for _, s := range servers {
+		all = append(all, s.Address())
+	}
+	if len(servers) > 0 {
+		for _, node := range n.replicaNodes("") { // for fleet.NodeAddresses
+			all = append(all, net.JoinHostPort(node.Host, "0"))
+		}
+	}
+	return all
+}
