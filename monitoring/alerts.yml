@@ -210,6 +210,14 @@ groups:
           summary: "the password of kingbus at {{ $labels.server }} will expire"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
           next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusServerCertificateExpires
+        expr: max by (job, code, server) (kingbus_findings{code="certificate_expires"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the TLS certificate of {{ $labels.server }} expires within 14 days"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
       - alert: KingbusNoRestore
         expr: max by (job, code, server) (kingbus_findings{code="no_restore"}) > 0
         for: 5m

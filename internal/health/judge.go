@@ -2,6 +2,7 @@ package health
 
 import (
 	"strconv"
+	"time"
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
@@ -35,6 +36,8 @@ type Case struct {
 	Rebuilds bool
 	// Pinned means that the nodes remember the public keys of the servers.
 	Pinned bool
+	// Expiring is the end of a certificate that a CA verifies, if that end is near or past. Otherwise, it is zero.
+	Expiring time.Time
 	// Nodes are the addresses of the nodes. They are needed only for a server with ProxyNetworks.
 	Nodes []NodeAddress
 	// Own are the users with which kingbus logs in, if they differ from that of the state. The first is that of the

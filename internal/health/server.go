@@ -27,6 +27,15 @@ func privileges(c *Case) Findings {
 	return when(c.Managing && missing != "", f)
 }
 
+func certificateExpires(c *Case) Findings {
+	return when(!c.Expiring.IsZero(), Finding{
+		Text: "its TLS certificate, or that of its CA, expires at " + c.Expiring.UTC().Format(time.RFC3339) +
+			". Only nodes with source-tls=pinned can log in after that",
+		Next:  instance.RenewCertificate,
+		Goals: Goals(), Detail: "renewed in time",
+	})
+}
+
 func passwordExpires(c *Case) Findings {
 	return when(c.PasswordDays > 0, Finding{
 		Text: fmt.Sprintf("the password of %s expires %d days after each change, and kingbus then cannot log in",

@@ -123,6 +123,7 @@ func (n *Node) inspectUnmanaged(ctx context.Context, f *following) (check.Server
 		replicas = append(replicas, t)
 	}
 	like := health.Case{Pinned: host{n}.Link().Pinned, Accepted: n.roster.Accepted(), Following: true}
+	like.Expiring = n.expiring(f.source.Addr())
 	like.Nodes = fleet.NodeAddresses(n.replicaNodes(""), f.source.Host)
 	servers := check.Inspect(ctx, src, replicas, like)
 	servers.EncryptedTables = encrypted

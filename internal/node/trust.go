@@ -21,16 +21,19 @@ import (
 //
 // At the source's address, all accounts are protected as the link is. Any other managed server is verified
 // as the source that it would become. If it has never passed that check, its first key is pinned instead:
-// kingbus must still be able to fence such a server. A server's own CA always applies.
+// kingbus must still be able to fence such a server. A server's own CA always applies to the managing account.
+// The link accepts that CA in addition to its own rule, so a renewed certificate needs no change of the link.
 type trust struct {
 	follow *follow.Store
 	// link returns the settings of the link, for a login at an address.
 	link     func(address string) *following
 	sourceOf func(follow.Setting) config.Source
 	servers  func() ([]mysqlctl.Server, error)
+	pins     bool // the node has source-tls=pinned
 
 	loaded     sync.Map // the last usable *tls.Config, by wire.TLSFiles
 	unverified sync.Map // by address, why a link would have refused a server at its last login
+	ends       sync.Map // by address, the time.Time at which a verified certificate expires
 }
 
 // linkFor implements trust.link. The previous Puller runs for a moment after a change of the setting.
@@ -44,12 +47,15 @@ func (n *Node) linkFor(address string) *following {
 }
 
 // nameAt returns the name of the managed server at an address, or "".
-func (t *trust) nameAt(address string) string {
+func (t *trust) nameAt(address string) string { return t.serverAt(address).Name }
+
+// serverAt returns the managed server at an address, or the zero value.
+func (t *trust) serverAt(address string) mysqlctl.Server {
 	servers, _ := t.servers() // then nothing has their passwords either
 	if i := slices.IndexFunc(servers, func(s mysqlctl.Server) bool { return s.Address() == address }); i >= 0 {
-		return servers[i].Name
+		return servers[i]
 	}
-	return ""
+	return mysqlctl.Server{}
 }
 
 // load reads TLS files. While they are unusable, as in the middle of a renewal, the previous ones apply.
@@ -88,12 +94,33 @@ func (t *trust) policy(address string, target dialer.Target) (dialer.Trust, erro
 func (t *trust) reading(address string, f *following) (dialer.Trust, error) {
 	cfg, err := t.load(f.source.TLSFiles)
 	out := dialer.Trust{Mode: f.source.TLS, TLS: cfg, GetPublicKey: f.getPublicKeyOf(address)}
-	if out.Mode == wire.TLSPinned {
-		out.CheckKey = func(ctx context.Context, chain []*x509.Certificate) error {
-			return t.checkKey(ctx, follow.Shown{Address: address, Link: true}, chain)
+	server := t.serverAt(address)
+	out.Reconsider = func(chain []*x509.Certificate, refusal error) error {
+		if f.signed(server.CA, address, chain) {
+			return nil
 		}
+		return t.excuseExpiry(address, chain, refusal)
+	}
+	out.CheckKey = func(ctx context.Context, chain []*x509.Certificate) error {
+		if server.Name == "" { // otherwise, the logins of the managing account do that
+			t.noteEnd(address, out.Mode > wire.TLSPinned, chain, cfg.RootCAs)
+		}
+		if out.Mode != wire.TLSPinned {
+			return nil
+		}
+		shown := follow.Shown{Address: address, Link: true, Signed: f.signed(server.CA, address, chain)}
+		return t.checkKey(ctx, shown, chain)
 	}
 	return out, err
+}
+
+// signed reports whether the link accepts a certificate because of the server's own CA.
+func (f *following) signed(ca, address string, chain []*x509.Certificate) bool {
+	mode := f.source.TLS
+	if mode == wire.TLSPinned && f.source.PasswordCommand != "" {
+		mode = wire.TLSVerifyIdentity // a pinned key gets the password in clear text: see wire.ClientConfig
+	}
+	return dialer.Signed(ca, mode, address, chain)
 }
 
 // asSource returns the settings of a link to the server at an address: see host.Follow.
@@ -130,8 +157,15 @@ func (t *trust) managing(address string, target dialer.Target, f *following) (di
 		out.Mode = max(out.Mode, wire.TLSRequired)
 	}
 	host, _, _ := net.SplitHostPort(address) // a malformed address gets no connection
+	out.Reconsider = func(chain []*x509.Certificate, err error) error { return t.excuseExpiry(address, chain, err) }
 	out.CheckKey = func(ctx context.Context, chain []*x509.Certificate) error {
 		err := src.TLS.Verify(chain, link.RootCAs, host)
+		signed := err == nil && src.TLS > wire.TLSPinned || isSource && f.signed(target.CA, address, chain)
+		err = t.excuseExpiry(address, chain, err)
+		if signed {
+			err = nil
+		}
+		t.noteEnd(address, own != nil || err == nil && src.TLS > wire.TLSPinned, chain, out.TLS.RootCAs)
 		t.unverified.Store(address, err)
 		switch {
 		case err != nil && isSource && src.TLS != wire.TLSPinned: // a MariaDB is added before it gets a key to pin
@@ -139,7 +173,7 @@ func (t *trust) managing(address string, target dialer.Target, f *following) (di
 		case src.TLS < wire.TLSPinned:
 			return nil
 		}
-		return t.checkKey(ctx, follow.Shown{Address: address, Signed: err == nil && src.TLS > wire.TLSPinned}, chain)
+		return t.checkKey(ctx, follow.Shown{Address: address, Signed: signed}, chain)
 	}
 	return out, nil
 }

@@ -46,6 +46,21 @@ func trustFor(mode wire.TLSMode, ca string) *trust {
 	return n.trust
 }
 
+// shows makes the checks of a login at a server with a certificate.
+func shows(t *testing.T, trust *trust, host string, target dialer.Target, chain []*x509.Certificate) error {
+	got, err := trust.policy(host+":1", target)
+	if err == nil && got.TLS != nil {
+		err = got.Mode.Verify(chain, got.TLS.RootCAs, host)
+		if err != nil && got.Reconsider != nil {
+			err = got.Reconsider(chain, err)
+		}
+	}
+	if err == nil && got.CheckKey != nil {
+		err = got.CheckKey(t.Context(), chain)
+	}
+	return err
+}
+
 // TestTrust: which server gets a password. The nodes have the CA of the certificate a. "" is no TLS.
 func TestTrust(t *testing.T) {
 	chains, files := map[string][]*x509.Certificate{}, map[string]string{}
@@ -74,7 +89,7 @@ func TestTrust(t *testing.T) {
 		},
 		wire.TLSPinned: {
 			{read, "db1", "", "", false}, {manage, "db1", "", "", true}, {read, "db1", "", "a", true},
-			{manage, "db1", "", "b", false}, {manage, "db1", "b", "b", false}, {manage, "db1", "", "", false},
+			{manage, "db1", "", "b", false}, {manage, "db1", "b", "b", true}, {manage, "db1", "", "", false},
 			{manage, "r1", "", "b", true}, {manage, "r1", "", "c", false}, {read, "r1", "", "c", false},
 			{read, "r1", "", "b", true}, {visit, "r1", "", "c", true}, {manage, "r1", "c", "c", true},
 			{read, "other", "", "a", false}, {manage, "other", "", "a", true}, {manage, "other", "", "b", true},
@@ -89,13 +104,7 @@ func TestTrust(t *testing.T) {
 	} {
 		trust := trustFor(mode, files["a"])
 		for _, l := range logins {
-			got, err := trust.policy(l.host+":1", dialer.Target{Purpose: l.purpose, CA: files[l.ca]})
-			if err == nil && got.TLS != nil {
-				err = got.Mode.Verify(chains[l.shows], got.TLS.RootCAs, l.host)
-			}
-			if err == nil && got.CheckKey != nil {
-				err = got.CheckKey(t.Context(), chains[l.shows])
-			}
+			err := shows(t, trust, l.host, dialer.Target{Purpose: l.purpose, CA: files[l.ca]}, chains[l.shows])
 			if (err == nil) != l.trusted {
 				t.Errorf("%v, %+v: %v", mode, l, err)
 			}

@@ -80,7 +80,7 @@ func Inspect(ctx context.Context, source Target, replicas []Target, like health.
 		if s.Error == "" && servers[0].Error == "" {
 			servers[i].Findings = health.Judge(like)
 		}
-		like.Source = &states[0]
+		like.Source, like.Expiring = &states[0], time.Time{}
 	}
 	return Servers{Source: servers[0], Replicas: servers[1:], Definitions: DefinitionsOf(states[0])}
 }

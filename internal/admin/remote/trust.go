@@ -19,9 +19,9 @@ func (c Cluster) Policy(ctx context.Context, ca string, managed []mysqlctl.Serve
 	if err != nil {
 		return nil, err
 	}
-	names := map[string]string{}
+	servers := map[string]mysqlctl.Server{}
 	for _, s := range managed {
-		names[s.Address()] = s.Name
+		servers[s.Address()] = s
 	}
 	mode, _ := wire.ParseTLSMode(now.Link.TLSMode) // it is empty without a source
 	files := wire.TLSFiles{CA: ca}
@@ -33,6 +33,9 @@ func (c Cluster) Policy(ctx context.Context, ca string, managed []mysqlctl.Serve
 	return func(address string, t dialer.Target) (dialer.Trust, error) {
 		trust, err := dialer.Stranger(address, t)
 		trust.CheckKey = func(_ context.Context, chain []*x509.Certificate) error {
+			if dialer.Signed(servers[address].CA, mode, address, chain) {
+				return nil
+			}
 			if verifies && address == now.Link.Address {
 				host, _, _ := net.SplitHostPort(address) // the command has connected to it
 				return mode.Verify(chain, link.RootCAs, host)
@@ -41,7 +44,7 @@ func (c Cluster) Policy(ctx context.Context, ca string, managed []mysqlctl.Serve
 			if len(chain) > 0 {
 				shown = wire.KeyFingerprint(chain[0])
 			}
-			return follow.Advise(now.Keys[address].Check(shown), names[address])
+			return follow.Advise(now.Keys[address].Check(shown), servers[address].Name)
 		}
 		return trust, err
 	}, nil

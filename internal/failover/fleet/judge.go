@@ -60,6 +60,9 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 		c.Left = former.Left
 	}
 	c.Rebuilds = f.Host.Variables().Rejoin == variable.RejoinRebuild
+	if link.Expiring != nil {
+		c.Expiring = link.Expiring(l.login.Address())
+	}
 	c.Never = l.Priority == mysqlctl.Never
 	if l.state.Variables[health.ProxyNetworks] != "" {
 		c.Nodes = NodeAddresses(f.Host.Nodes(), l.login.Host)

@@ -34,6 +34,8 @@ type Link struct {
 	// Pinned is that of health.Case. Users is its field Own.
 	Pinned bool
 	Users  []string
+	// Expiring returns that of health.Case for an address. It may be nil.
+	Expiring func(address string) time.Time
 	// Followed reports that the leader receives the binlog. The leader may be another node.
 	Followed bool
 	// Diverged reports that the leader has stopped, and that a new history would let it continue.

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 
 	"kingbus/internal/mysql/wire"
 )
@@ -37,6 +38,7 @@ type Target struct {
 type Trust struct {
 	Mode         wire.TLSMode
 	TLS          *tls.Config
+	Reconsider   func(chain []*x509.Certificate, refusal error) error
 	CheckKey     func(ctx context.Context, chain []*x509.Certificate) error
 	GetPublicKey bool
 }
@@ -56,6 +58,14 @@ func Stranger(_ string, t Target) (Trust, error) {
 	return Trust{Mode: wire.TLSVerifyCA, TLS: cfg}, err
 }
 
+// Signed reports whether the CA in a file verifies the server at an address. It also compares the host if the
+// mode of the link does. A CA that is "" or unreadable verifies nothing.
+func Signed(ca string, link wire.TLSMode, address string, chain []*x509.Certificate) bool {
+	cfg, err := wire.LoadClientTLS(wire.TLSFiles{CA: ca})
+	host, _, _ := net.SplitHostPort(address) // a malformed address gets no connection
+	return ca != "" && err == nil && max(link, wire.TLSVerifyCA).Verify(chain, cfg.RootCAs, host) == nil
+}
+
 // Always returns a Policy with the same Trust for all servers.
 func Always(trust Trust) Policy { return func(string, Target) (Trust, error) { return trust, nil } }
 
@@ -70,6 +80,6 @@ func (d *Dialer) secure(cfg *wire.ClientConfig, t Target) error {
 		return fmt.Errorf("%w at %s: %w", ErrPolicy, cfg.Address, err)
 	}
 	cfg.TLSMode, cfg.TLS, cfg.GetServerPublicKey = trust.Mode, trust.TLS, trust.GetPublicKey
-	cfg.CheckKey = trust.CheckKey
+	cfg.Reconsider, cfg.CheckKey = trust.Reconsider, trust.CheckKey
 	return nil
 }

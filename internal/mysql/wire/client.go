@@ -34,6 +34,9 @@ type ClientConfig struct {
 	// alone decides how the server is verified. ServerName defaults to the host in Address.
 	TLS *tls.Config
 
+	// Reconsider gets the error for a certificate that TLSMode refuses. Its result replaces that error. It may be nil.
+	Reconsider func(chain []*x509.Certificate, refusal error) error
+
 	// CheckKey decides whether the server may get the password, after the checks of TLSMode. chain begins
 	// with the server's certificate, and is empty if the server offers no TLS. TLSPinned needs CheckKey.
 	CheckKey func(ctx context.Context, chain []*x509.Certificate) error
@@ -262,7 +265,11 @@ func (c *Client) upgrade(ctx context.Context, l *login) error {
 	verify := cfg.VerifyConnection
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
 		c.chain = s.PeerCertificates
-		return verify(s)
+		err := verify(s)
+		if err != nil && c.cfg.Reconsider != nil {
+			return c.cfg.Reconsider(c.chain, err)
+		}
+		return err
 	}
 	c.caps |= ClientSSL
 	l.caps = c.caps

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"kingbus/internal/base/textfile"
 )
@@ -173,11 +174,7 @@ func (m TLSMode) Verify(chain []*x509.Certificate, roots *x509.CertPool, host st
 	case m == TLSVerifyCA && roots == nil:
 		return errNoCA
 	}
-	opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-	for _, c := range chain[1:] {
-		opts.Intermediates.AddCert(c)
-	}
-	_, err := chain[0].Verify(opts)
+	_, err := pathsTo(roots, chain)
 	if err == nil && m == TLSVerifyIdentity {
 		err = verifyName(chain[0], host)
 	}
@@ -185,6 +182,39 @@ func (m TLSMode) Verify(chain []*x509.Certificate, roots *x509.CertPool, host st
 		return untrustedError{err}
 	}
 	return nil
+}
+
+func pathsTo(roots *x509.CertPool, chain []*x509.Certificate) ([][]*x509.Certificate, error) {
+	opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		opts.Intermediates.AddCert(c)
+	}
+	return chain[0].Verify(opts)
+}
+
+// Expired reports whether a verification has failed because a certificate is no longer valid, or not yet.
+func Expired(err error) bool {
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	return ok && invalid.Reason == x509.Expired
+}
+
+// ValidUntil returns when roots stop verifying a chain, because the certificate or one of its CAs expires. If they
+// do not verify it now, it returns the first end that it knows. chain must not be empty.
+func ValidUntil(chain []*x509.Certificate, roots *x509.CertPool) (end time.Time) {
+	paths, err := pathsTo(roots, chain)
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Cert != nil {
+		return invalid.Cert.NotAfter
+	}
+	if err != nil {
+		return chain[0].NotAfter
+	}
+	for _, path := range paths {
+		first := slices.MinFunc(path, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if first.NotAfter.After(end) {
+			end = first.NotAfter
+		}
+	}
+	return end
 }
 
 // KeyFingerprint returns the fingerprint of a certificate's public key. It stays the same if the

@@ -148,6 +148,9 @@ func loginProblem(cfg *Config, err error) error {
 			Action: "compare --source-compression, or the setting in `kingbus source show`, with " +
 				"protocol_compression_algorithms on the source",
 		}
+	case wire.Expired(err):
+		return &Problem{Kind: KindLogin, Reason: "the source's certificate is not valid at this time", Err: err,
+			Action: "if the clock of this node is right, " + instance.RenewCertificate}
 	case IsCertificate(err):
 		return &Problem{Kind: KindLogin, Reason: "the source's certificate is not accepted", Err: err,
 			Action: "check the CA. With verify-identity, the certificate must also name the host " + cfg.Host}

@@ -169,9 +169,9 @@ func (p pins) after(shown Shown) (pins, error) {
 		if err := p.keys().Check(shown.Key); err != nil {
 			return p, err
 		}
-		if shown.Link || !shown.Temporary || p.ofSource != "" {
-			p.ofSource = shown.Key
-		}
+	}
+	if p.ofSource != "" || !shown.Signed && (shown.Link || !shown.Temporary) {
+		p.ofSource = shown.Key
 	}
 	p.stored.Key = shown.Key
 	if shown.Temporary {

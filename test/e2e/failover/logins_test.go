@@ -113,4 +113,5 @@ func TestLoginsOfNextLeader(t *testing.T) {
 	reports("")
 	n.Insist("source", "switch", "db1")
 	n.Await("the link to db1", func(st api.Status) bool { return st.Source.Connected })
+	renewWithCA(t, n, one)
 }
