@@ -14,8 +14,12 @@ func printPlacement(row printRow, p *placement.Status) {
 	}
 	name := "round trips"
 	for _, d := range p.Distances {
-		row(name, "%s: %s to the source, %s to a majority", printable(d.Node), placement.Millis(d.SourceSeconds),
-			placement.Millis(d.MajoritySeconds))
+		disk := ""
+		if d.SlowDiskSeconds > 0 {
+			disk = ", slow disk: " + placement.Millis(d.SyncSeconds) + " a sync"
+		}
+		row(name, "%s: %s to the source, %s to a majority%s", printable(d.Node), placement.Millis(d.SourceSeconds),
+			placement.Millis(d.MajoritySeconds), disk)
 		name = ""
 	}
 	switch {

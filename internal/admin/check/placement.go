@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/settings/variable"
 )
 
-// distantLeader warns if commits wait for a leader that is far from the source.
+// distantLeader warns if commits wait for a leader that is far from the source, or has a slow disk.
 func (f *findings) distantLeader(c Cluster) {
 	p, g := c.Placement, c.Facts.Guarantee
 	if p == nil || p.Detour() == "" || g == nil || !g.SemiSync {
@@ -20,6 +20,9 @@ func (f *findings) distantLeader(c Cluster) {
 		ID: "distant_leader", Text: "each commit pays a second round trip: " + p.Detour(),
 		Command: "kingbus config set leader-placement=" + variable.PlacementNearSource,
 		Next:    "or move the leader once, with `kingbus node transfer " + input.Shell(p.Nearer) + "`",
+	}
+	if p.DiskGain(p.Nearer) > 0 {
+		found.Text = p.Detour()
 	}
 	if p.Mode == variable.PlacementNearSource {
 		found.Command, found.Next = "", "the leader moves by itself"

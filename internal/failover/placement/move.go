@@ -65,6 +65,9 @@ func (t *term) compare(all []Distance) (names []string) {
 		if own := all[leader].Commit(); own-d.Commit() < max(minGain, own/4) {
 			break
 		}
+		if all[leader].SlowDiskSeconds > 0 && d.SyncSeconds == 0 { // its disk may be as slow
+			continue
+		}
 		t.nearer[d.Node] = cmp.Or(was[d.Node], time.Now())
 		if fleet.Due(t.nearer[d.Node], steady) {
 			names = append(names, d.Node)
@@ -103,28 +106,36 @@ func (p *Placer) look(ctx context.Context, t *term) {
 func (p *Placer) transfer(ctx context.Context, to string) error {
 	s := p.Status()
 	s.Nearer = to
-	withdraw := p.cfg.Announce(ctx, "leader placement: "+to+" is nearer to the source")
+	why, slow := "is nearer to the source", s.DiskGain(to) > 0
+	if slow {
+		why = "has a faster disk"
+	}
+	withdraw := p.cfg.Announce(ctx, "leader placement: "+to+" "+why)
 	if err := p.cfg.Group.HandOverTo(ctx, to); err != nil {
 		withdraw()
 		return err
 	}
-	p.cfg.Log.Info("leadership handed over to a node that is nearer to the source", "peer", to, "reason", s.Detour())
+	if slow {
+		p.holdSyncTime()
+	}
+	p.cfg.Log.Info("leadership handed over to a node that "+why, "peer", to, "reason", s.Detour())
 	return nil
 }
 
 // obstacle returns why the leadership must not move to a voter now, or "".
 func (p *Placer) obstacle(t *term, to string) string {
 	now, link, moved := p.cfg.Fleet.Now(), p.cfg.Fleet.Host.Link(), p.cfg.Moved()
+	canWait := p.Status().DiskGain(to) < faulty
 	switch suspended, rests := p.report().Suspended, time.Until(t.rests); {
 	case p.cfg.Fleet.Host.Variables().LeaderPlacement != variable.PlacementNearSource:
 		return "leader-placement is off"
-	case suspended > 0:
+	case suspended > 0 && canWait:
 		return "`kingbus node transfer` has suspended the placement for " + minutes(suspended)
 	case moved != nil && moved.From == to && time.Since(moved.At) < Suspension:
 		return to + " has lost the source as the leader, and waits for " + minutes(Suspension-time.Since(moved.At))
 	case rests > 0 && t.failed != nil:
 		return fmt.Sprintf("the last attempt has failed, and the next one waits for %s: %v", minutes(rests), t.failed)
-	case rests > 0:
+	case rests > 0 && canWait:
 		return "a new leader stays for " + minutes(rests)
 	case now.Idle() != nil || t.source != p.source():
 		return "the source is being replaced"

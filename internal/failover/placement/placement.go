@@ -3,7 +3,9 @@
 //
 // Each voter reports both round trips. The leader transfers leadership to a voter whose sum has been clearly
 // lower for a minute. The sum matters: with the source in one data centre and the majority in another, no node
-// is nearer. A transfer pauses commits, so all other reasons to move or to stay come first: see obstacle.
+// is nearer. A slow disk adds to the sum: see slowness.
+//
+// A transfer pauses commits, so all other reasons to move or to stay come first: see obstacle.
 package placement
 
 import (
@@ -44,6 +46,8 @@ type report struct {
 	Address  string        `json:"address,omitempty"`
 	Source   time.Duration `json:"source,omitempty"`
 	Majority time.Duration `json:"majority,omitempty"`
+	// Sync is the median time of a sync of the log. It is missing while it is unknown.
+	Sync time.Duration `json:"sync,omitempty"`
 	// Suspended is the rest of a suspension by an operator. Each node repeats it, so it outlasts a rolling restart.
 	// It is not in the settings, because a transfer must also work while the leader cannot write.
 	Suspended time.Duration `json:"suspended,omitempty"`
@@ -60,6 +64,8 @@ type Placer struct {
 	mu            sync.Mutex
 	suspended     time.Time // until then
 	nearer, stays string
+	slowAt        time.Time // see holdSyncTime
+	slowSync      time.Duration
 }
 
 // New returns a Placer, and begins the exchange of its reports.
@@ -102,6 +108,7 @@ func (p *Placer) report() *report {
 			r = report{Address: l.Address, Source: source.Round(precision), Majority: majority.Round(precision)}
 		}
 	}
+	r.Sync = p.syncTime()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r.Suspended = max(0, time.Until(p.suspended)).Truncate(time.Second)

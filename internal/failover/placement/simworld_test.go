@@ -65,6 +65,7 @@ type node struct {
 	unfollow      context.CancelFunc
 	// noSession takes its standby session away, and refused fails its rehearsals.
 	noSession, refused atomic.Bool
+	syncMillis         atomic.Int64
 }
 
 // server returns the machine of the MySQL server in a zone.
@@ -116,7 +117,7 @@ func (n *node) start(members []cluster.Member) {
 	l, err := w.network.Listen(n.machine + ":1")
 	w.must(err)
 	n.stream, err = stream.Open(stream.Config{
-		FS: disk, Dir: "data", Reports: reports, Log: slog.New(slog.DiscardHandler),
+		FS: slowDisk{disk, n}, Dir: "data", Reports: reports, Log: slog.New(slog.DiscardHandler),
 		Cluster: cluster.Config{Peering: cluster.Peering{
 			Name: n.name, Address: n.machine + ":1", Listener: l, Dial: w.dialer(n.machine), Initial: members,
 			Heartbeat: time.Second / 4, Election: time.Second,

@@ -29,11 +29,17 @@ type Distance struct {
 	SourceSeconds float64 `json:"source_seconds"`
 	// MajoritySeconds is the round trip to the nearest majority of the voters.
 	MajoritySeconds float64 `json:"majority_seconds"`
+	// SyncSeconds is the median time of a sync. It is missing while it is unknown. A node that has handed over
+	// because of its disk reports no lower time for an hour.
+	SyncSeconds float64 `json:"sync_seconds,omitempty"`
+	// SlowDiskSeconds is how much longer its sync takes than that of the followers which it would need as the
+	// leader. It is missing unless the difference is known and large.
+	SlowDiskSeconds float64 `json:"slow_disk_seconds,omitempty"`
 }
 
-// Commit returns how long a commit waits for the network while the voter leads.
+// Commit returns how long a commit waits for the network, and for a slow disk, while the voter leads.
 func (d Distance) Commit() time.Duration {
-	return time.Duration((d.SourceSeconds + d.MajoritySeconds) * float64(time.Second))
+	return time.Duration((d.SourceSeconds + d.MajoritySeconds + d.SlowDiskSeconds) * float64(time.Second))
 }
 
 // Millis returns a round trip as text.
@@ -47,6 +53,10 @@ func (s Status) Detour() string {
 		return ""
 	}
 	from, to := s.Distances[leader], s.Distances[nearer]
+	if gain := s.DiskGain(to.Node); gain > 0 {
+		return fmt.Sprintf("a commit waits %s longer for the disk of the leader %s than it would for that of %s",
+			Millis(gain.Seconds()), from.Node, to.Node)
+	}
 	return fmt.Sprintf("the round trips of a commit take %s through the leader %s, and would take %s through %s",
 		Millis(from.Commit().Seconds()), from.Node, Millis(to.Commit().Seconds()), to.Node)
 }
@@ -62,10 +72,13 @@ func (p *Placer) Status() Status {
 		if r == nil || r.Address == "" || r.Address != source {
 			continue
 		}
-		s.Distances = append(s.Distances, Distance{name, name == leader, r.Source.Seconds(), r.Majority.Seconds()})
+		s.Distances = append(s.Distances, Distance{
+			Node: name, Leader: name == leader, SourceSeconds: r.Source.Seconds(), MajoritySeconds: r.Majority.Seconds(),
+		})
 		if name == leader {
 			s.Nearer, s.Stays = r.Nearer, r.Stays
 		}
 	}
+	p.weighDisks(s.Distances, all)
 	return s
 }

@@ -127,7 +127,9 @@ func (w *writer) flush(ctx context.Context, works []work) error {
 		if err := w.n.segments.Sync(); err != nil {
 			return fmt.Errorf("sync log: %w", err)
 		}
-		w.observe(written.Sub(began), time.Since(written))
+		took := time.Since(written)
+		w.n.syncs.add(written, took)
+		w.observe(written.Sub(began), took)
 		for i := range at {
 			w.entries[i].at = at[i]
 		}

@@ -218,6 +218,7 @@ type Node struct {
 	// appending and applying record how long the two goroutines have been busy with their current
 	// work.
 	appending, applying pulse
+	syncs               syncTimes
 
 	lifetime
 }
