@@ -133,7 +133,7 @@ groups:
         annotations:
           summary: "a MySQL server blocks node {{ $labels.name }} (error 1129), and so the applications that connect through it"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#voter_blocked"
-          next_step: "kingbus status shows the server and its statement: TRUNCATE TABLE performance_schema.host_cache, or FLUSH HOSTS on MariaDB"
+          next_step: "kingbus status shows the server and its statement: SET sql_log_bin = 0; then TRUNCATE TABLE performance_schema.host_cache, or FLUSH HOSTS on MariaDB"
       - alert: KingbusVoterUnfit
         # The link still works. The fault shows after the next election or failover.
         expr: max by (job, code, server, name) (kingbus_findings{code=~"voter_.+", code!="voter_blocked", unknown="false"}) > 0

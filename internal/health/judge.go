@@ -104,7 +104,7 @@ func Judge(c Case) (all Findings) {
 			if f.Accepted = c.Accepted.Covers(f); f.Accepted {
 				f.Effects = Warning
 			}
-			all = append(all, c.atService(f))
+			all = append(all, c.withCaution(c.atService(f)))
 		}
 	}
 	return all

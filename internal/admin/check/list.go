@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/base/input"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/storage/archive/upload"
@@ -380,7 +381,8 @@ func (f *findings) cdc(c Cluster) {
 		f.block(health.Finding{
 			ID: "reads_no_select", Goals: cdc,
 			Text: "the account of reads-user has no SELECT privilege at " + c.Reads.Address,
-			Next: "GRANT SELECT to that account there. `kingbus server prepare SOURCE` grants it for all databases",
+			Next: "GRANT SELECT to that account there. `kingbus server prepare SOURCE` grants it for all " +
+				"databases. " + instance.UnloggedFirst,
 		})
 	}
 	if !c.CDCAccount {

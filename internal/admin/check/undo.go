@@ -57,7 +57,7 @@ func (r Report) withUndo(s Servers, limits string) Report {
 		u.Obstacles = append(u.Obstacles, health.Finding{
 			ID: "no_definitions", Server: s.Source.Name, Goals: only, SQL: d.Grant,
 			Text: "the account " + d.Account + " lacks REFERENCES to see tables and their foreign keys",
-			Next: "or give `kingbus undo` another account with --user",
+			Next: "or give `kingbus undo` another account with --user" + s.Source.State.Caution(),
 		})
 	}
 	u.Result = Result{Goal: health.Undo, Answer: answerFor(health.Undo, u.Obstacles)}

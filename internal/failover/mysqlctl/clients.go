@@ -75,8 +75,8 @@ func (c Conn) disconnectFrom(ctx context.Context, from string, gone map[string]b
 		return nil
 	}
 	slices.Sort(spared)
-	return fmt.Errorf("%w: %s. GRANT SYSTEM_USER ON *.* TO it, or end these connections", ErrSpared,
-		strings.Join(spared[:min(len(spared), 10)], ", "))
+	return fmt.Errorf("%w: %s. GRANT SYSTEM_USER ON *.* TO it, or end these connections. %s", ErrSpared,
+		strings.Join(spared[:min(len(spared), 10)], ", "), instance.UnloggedFirst)
 }
 
 // lockTime limits how long force waits for the global read lock.

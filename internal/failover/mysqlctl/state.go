@@ -115,8 +115,8 @@ func (d Dialer) Examine(ctx context.Context, s Server) (Server, error) {
 		case !st.Followable():
 			return limits.Refusal()
 		case len(missing) > 0:
-			return fmt.Errorf("the account %s lacks %s: GRANT %s ON *.* TO it. To switch the source, it needs %s",
-				s.User, strings.Join(missing, ", "), st.FollowingGrants(), st.ManagingGrants())
+			return fmt.Errorf("the account %s lacks %s: GRANT %s ON *.* TO it. To switch the source, it needs %s%s",
+				s.User, strings.Join(missing, ", "), st.FollowingGrants(), st.ManagingGrants(), st.Caution())
 		case len(limits) == 1 && limits.Contains("starts_writable"): // for a MariaDB, see Started
 			return limits.Refusal()
 		}

@@ -8,6 +8,7 @@ import (
 	"encoding/base32"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -106,7 +107,7 @@ func (p *Plan) checkAdministrator(s *server) error {
 		return nil
 	}
 	return fmt.Errorf("the administrator lacks privileges, or may not grant them. Use another one, or run: "+
-		"GRANT %s ON *.* TO %s WITH GRANT OPTION%s", strings.Join(missing, ", "), s.Account, advice)
+		"GRANT %s ON *.* TO %s WITH GRANT OPTION%s", strings.Join(missing, ", "), s.Account, s.Caution()+advice)
 }
 
 // checkSeesAll returns an error if partial revokes hide a database from the administrator. The server
@@ -120,7 +121,7 @@ func checkSeesAll(s *server) error {
 		return nil
 	}
 	return fmt.Errorf("the administrator lacks privileges to see all databases. Use another one, or run: %s",
-		strings.Join(fixes, "; "))
+		strings.Join(fixes, "; ")+s.Caution())
 }
 
 // lookAtAccounts sets s.accounts.
@@ -186,11 +187,32 @@ func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string
 		return err
 	})
 	if wire.IsCode(err, wire.ErAccessDenied) {
-		err = fmt.Errorf("%s has the account %s already, but refuses the password of %s from this machine. "+
-			"Another node or another cluster may have created it. Put its password into that file, or drop the "+
-			"account if nothing uses it", s.Name, a.User, a.where)
+		err = p.foreignAccount(ctx, s, a)
 	}
 	return name, a, err
+}
+
+// foreignAccount returns the error for an account with an unknown password. Its cluster may be lost, so that
+// commits wait. A logged DROP USER would then block all logins.
+func (p *Plan) foreignAccount(ctx context.Context, s *server, a account) error {
+	names, err := p.namesAt(ctx, s, a.User)
+	if err != nil {
+		return err
+	}
+	drop := "DROP USER IF EXISTS " + strings.Join(names, ", ")
+	statements, where := s.Unlogged(drop), "each server"
+	if p.followsOnly(s) && !p.source().commitsWait() { // as planAccounts creates it
+		statements, where = p.source().Writing(drop), "the source"
+	}
+	return fmt.Errorf("%s has the account %s already, but refuses the password of %s from this machine. "+
+		"Another node or another cluster may have created it. Put its password into that file. If nothing uses the "+
+		"account, run `%s` on %s instead", s.Name, a.User, a.where, strings.Join(statements, "; "), where)
+}
+
+// commitsWait reports whether a commit would wait for minutes, because no semi-sync replica is connected.
+func (s *server) commitsWait() bool {
+	millis, _ := strconv.ParseUint(s.Variables[s.SemiSyncVariable("timeout")], 10, 64) // 0 without the plugin
+	return s.SemiSync && s.clients == 0 && !s.Off(s.SemiSyncVariable("wait_no_replica")) && millis > 60_000
 }
 
 // statements returns those that give an account its privileges. They always begin with its
@@ -240,6 +262,9 @@ func (p *Plan) planAccounts() {
 	}
 	switch {
 	case len(src.accounts) == 0:
+	case p.followsOnly(src) && src.commitsWait():
+		p.warn("commits wait at %s, so its replicas do not get the accounts of kingbus", src.Name)
+		p.addSQL(src, what, src.Unlogged(src.accounts...)...)
 	case logged || p.followsOnly(src):
 		p.addSQL(src, what, src.Writing(src.accounts...)...)
 	default:

@@ -146,8 +146,8 @@ func closedSource(name string, st instance.State) error {
 // needs returns an error unless the administrator has privileges.
 func (s *server) needs(privileges string) error {
 	if missing := s.Grants.Missing(privileges); len(missing) > 0 {
-		return fmt.Errorf("%s: the administrator lacks privileges. Use another one, or run: GRANT %s ON *.* TO %s",
-			s.Name, strings.Join(missing, ", "), s.Account)
+		return fmt.Errorf("%s: the administrator lacks privileges. Use another one, or run: GRANT %s ON *.* TO %s%s",
+			s.Name, strings.Join(missing, ", "), s.Account, s.Caution())
 	}
 	return nil
 }
@@ -216,8 +216,12 @@ func lock(ctx context.Context, c mysqlctl.Conn) error {
 }
 
 // namesOf returns the quoted accounts of a user at the source.
-func (p *Plan) namesOf(ctx context.Context, user string) (names []string, err error) {
-	err = p.on(ctx, p.source(), func(c mysqlctl.Conn) error {
+func (p *Plan) namesOf(ctx context.Context, user string) ([]string, error) {
+	return p.namesAt(ctx, p.source(), user)
+}
+
+func (p *Plan) namesAt(ctx context.Context, s *server, user string) (names []string, err error) {
+	err = p.on(ctx, s, func(c mysqlctl.Conn) error {
 		hosts, err := instance.Column(ctx, c, "SELECT host FROM mysql.user WHERE user = "+instance.Literal(user))
 		for _, host := range hosts {
 			names = append(names, instance.QuoteAccount(user+"@"+host))

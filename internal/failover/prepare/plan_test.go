@@ -161,3 +161,18 @@ func TestAccountsAtWaitingReplica(t *testing.T) {
 		}
 	}
 }
+
+// TestFollowWaitingSource: a logged CREATE USER would block all logins. With a short timeout, it reaches the replicas.
+func TestFollowWaitingSource(t *testing.T) {
+	for timeout, waits := range map[string]bool{"10000": false, "4294967295": true} {
+		p := pair()
+		p.opts.FollowOnly = true
+		src := p.source()
+		src.SemiSync, src.clients, src.accounts = true, 0, []string{"CREATE USER kingbus"}
+		src.Variables[src.SemiSyncVariable("timeout")] = timeout
+		p.planAccounts()
+		if sql := strings.Join(p.Steps[0].SQL, "; "); strings.Contains(sql, "sql_log_bin = 0") != waits {
+			t.Errorf("with the timeout %s, the source gets: %s", timeout, sql)
+		}
+	}
+}

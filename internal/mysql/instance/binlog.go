@@ -102,7 +102,7 @@ var (
 // CurrentFileError adds the name and the advice. Without the empty file, MySQL would use its number again.
 func CurrentFileError(file string) error {
 	return fmt.Errorf("%w %q: if that file is missing, create an empty one. Then run FLUSH LOCAL BINARY LOGS "+
-		"there, and PURGE BINARY LOGS TO the new file", ErrCurrentFile, file)
+		"there, and PURGE BINARY LOGS TO the new file. %s", ErrCurrentFile, file, ReleaseFirst)
 }
 
 // readBinlog finds a server that runs on without a binlog, for example after a failed rotation. log_bin is

@@ -87,6 +87,6 @@ func Denied(err error) bool {
 
 // deniedError is an error of the server, because callers take that as a sign of life.
 func deniedError(grant string) error {
-	return fmt.Errorf("%w: GRANT %s TO the account of kingbus",
-		wire.Errorf(wire.ErSpecificAccessDenied, "Access denied"), grant)
+	return fmt.Errorf("%w: GRANT %s TO the account of kingbus. %s",
+		wire.Errorf(wire.ErSpecificAccessDenied, "Access denied"), grant, UnloggedFirst)
 }

@@ -49,10 +49,6 @@ func (s State) Unlogged(statements ...string) []string {
 	return s.Writing(slices.Concat([]string{"SET sql_log_bin = 0"}, statements, []string{"SET sql_log_bin = 1"})...)
 }
 
-// RenewCertificate is the advice for a certificate that expires. Its statements also work while commits wait.
-const RenewCertificate = "replace the files of the certificate, and run SET sql_log_bin = 0; " +
-	"ALTER INSTANCE RELOAD TLS. MariaDB needs FLUSH LOCAL SSL"
-
 // Stage is a step of MySQL's procedure that turns GTIDs on while clients write.
 type Stage struct{ Variable, Value string }
 

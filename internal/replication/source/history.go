@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
@@ -18,7 +19,7 @@ const newHistory = "`" + history.Command + "` shows what differs, and then follo
 
 // laterHistory is the next step for a file that kingbus cannot get.
 const laterHistory = "run FLUSH BINARY LOGS there, and leave out the rest of the file with `" + history.Command +
-	" --start FILE`"
+	" --start FILE`. " + instance.ReleaseFirst
 
 // Comparison is the result of Compare.
 type Comparison struct {

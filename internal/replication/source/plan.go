@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/storage/history"
@@ -223,7 +224,8 @@ func checkMode(f *facts) error {
 		Kind: KindOtherSource, Diverged: true,
 		Reason: "the source's gtid_mode was changed to " + printable(f.gtidMode) + " before kingbus had found its " +
 			"place in the source's files",
-		Action: "set gtid_mode to ON again; kingbus then continues by itself. Otherwise, " + newHistory,
+		Action: "set gtid_mode to ON again; kingbus then continues by itself. Otherwise, " + newHistory + ". " +
+			instance.ReleaseFirst,
 	}
 }
 

@@ -34,7 +34,8 @@ const (
 
 // grants returns the statement that gives the account its privileges, for messages.
 func (c *Config) grants() string {
-	return "on the source: GRANT " + instance.FollowGrants + " ON *.* TO " + instance.Literal(c.User)
+	return "on the source: GRANT " + instance.FollowGrants + " ON *.* TO " + instance.Literal(c.User) + ". " +
+		instance.UnloggedFirst
 }
 
 // password returns the password for the next login, or a *Problem.
@@ -96,12 +97,13 @@ func loginProblem(cfg *Config, err error) error {
 		return &Problem{
 			Kind:   KindLogin,
 			Reason: "the source refuses the login",
-			Action: "check the user, the password, and the hosts from which the account may log in",
-			Err:    err,
+			Action: "check the user, the password, and the hosts from which the account may log in. " +
+				instance.UnloggedFirst,
+			Err: err,
 		}
 	case wire.LoginDenied(err): // no Problem, so that the leader asks whether another node can log in
 		return fmt.Errorf("%w. Check the user, the hosts from which it may log in, its password, and its "+
-			"authentication plugin", err)
+			"authentication plugin. %s", err, instance.UnloggedFirst)
 	case wire.IsCode(err, wire.ErHostIsBlocked):
 		known := "" // the refusal replaces the greeting
 		if cfg.Stream != nil {
@@ -138,7 +140,8 @@ func loginProblem(cfg *Config, err error) error {
 			Kind:   KindLogin,
 			Reason: "the source asks for an authentication method that kingbus does not support",
 			Err:    err,
-			Action: "let the account use caching_sha2_password, sha256_password or mysql_native_password",
+			Action: "let the account use caching_sha2_password, sha256_password or mysql_native_password. " +
+				instance.UnloggedFirst,
 		}
 	case errors.Is(err, wire.ErrNoCompression), wire.IsCode(err, wire.ErWrongCompression, wire.ErWrongCompressionLevel):
 		return &Problem{

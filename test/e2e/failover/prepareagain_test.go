@@ -1,0 +1,31 @@
+package failover
+
+import (
+	"strings"
+	"testing"
+
+	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/rig"
+)
+
+// TestPrepareAfterTotalLoss: a new cluster takes over a source that waits for the lost one. The operator runs what
+// prepare advises for the old account.
+func TestPrepareAfterTotalLoss(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	db1 := mysqltest.Start(t, mysqltest.Options{Name: "db1", Persist: true, Own: true})
+	lost := newUnprepared(t, db1)
+	lost.succeeds(named(db1), "--yes")
+	lost.node.Stop()
+	rig.Execute(t, db1, "SET sql_log_bin = 0; DROP USER dba")
+	u := newUnprepared(t, db1)
+	out, err := u.run(named(db1), "--yes")
+	_, advice, _ := strings.Cut(out, "run `")
+	advice, _, _ = strings.Cut(advice, "`")
+	if err == nil || !strings.Contains(advice, "sql_log_bin = 0; DROP USER") {
+		t.Fatalf("got %v\n%s", err, out)
+	}
+	rig.Execute(t, db1, advice)
+	u.succeeds(named(db1), "--yes")
+	rig.Execute(t, db1, ledgerTable)
+}
