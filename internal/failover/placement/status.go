@@ -73,7 +73,10 @@ func (p *Placer) Status() Status {
 			continue
 		}
 		s.Distances = append(s.Distances, Distance{
-			Node: name, Leader: name == leader, SourceSeconds: r.Source.Seconds(), MajoritySeconds: r.Majority.Seconds(),
+			Node:            name,
+			Leader:          name == leader,
+			SourceSeconds:   r.Source.Seconds(),
+			MajoritySeconds: r.Majority.Seconds(),
 		})
 		if name == leader {
 			s.Nearer, s.Stays = r.Nearer, r.Stays

@@ -6,7 +6,7 @@ const (
 	// UnloggedFirst follows the advice of an account statement at the source.
 	UnloggedFirst = "While commits wait for kingbus, change accounts only after SET sql_log_bin = 0, on each server"
 	// ReleaseFirst follows advice that cannot work while commits wait.
-	ReleaseFirst = "While commits wait for kingbus, first see docs/outage/commits-hang.md#repair-the-source"
+	ReleaseFirst = "While commits wait for kingbus, first see docs/source.md#repair-the-source"
 	// RenewCertificate is the advice for a certificate that expires. Its statements are not logged.
 	RenewCertificate = "replace the files of the certificate, and run ALTER INSTANCE RELOAD TLS, or " +
 		"FLUSH LOCAL SSL on MariaDB"
