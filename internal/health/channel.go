@@ -114,6 +114,9 @@ func notReplicating(c *Case) Findings {
 	case t.ApplierError != "":
 		f.Text += ": its applier has stopped with " + t.ApplierError
 		f.Next = "first find the cause with SHOW REPLICA STATUS and in its error log, and remove it"
+	case c.Managed && c.Channel.Own() && c.Channel.Denied():
+		f.Text += ": the nodes refuse its login (" + t.ReceiverError + ")"
+		f.SQL, f.Command, f.Next = nil, c.rejoin(), "that gives it a new password"
 	case !t.Receiving && t.ReceiverError != "":
 		f.Text, f.Next = f.Text+": its receiver has stopped: "+t.ReceiverError, "remove the cause first"
 	case t.Receiving:

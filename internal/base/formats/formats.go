@@ -43,6 +43,9 @@ type Record struct {
 	Doc string
 }
 
+// Interrupted is the data format from which the cluster records that a failed promotion may have stopped a replica.
+const Interrupted = 9
+
 // SlotPrefix is the prefix of the keys of slots. The name of the slot follows it.
 const SlotPrefix = "slots/"
 
@@ -117,6 +120,7 @@ func settings() []Record {
 			Setting, "former/", Rewind, map[string]uint16{"pos": Healing, "doubts": Healing, "fenced": Healing},
 			"how a replaced source has ended, until it is a replica, by name",
 		},
+		{Setting, "interrupted/", Interrupted, nil, "`true` for a replica that a failed promotion may have stopped"},
 		{Setting, "crashed/", 8, nil, "the tables without transactions of a former source that has crashed, by name"},
 		{
 			Setting, "rewind/", Rewind, map[string]uint16{"unseen": Healing, "archived": Healing, "copies": Healing},

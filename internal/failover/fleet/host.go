@@ -29,6 +29,8 @@ type Host interface {
 	Usable() bool
 	// Nodes returns the addresses of all nodes for replicas.
 	Nodes() []mysqlctl.Node
+	// Here returns the address of this node for replicas.
+	Here() mysqlctl.Node
 
 	// Approach begins to open a session over which this node can follow a MySQL server without a login. The
 	// result waits until that has succeeded or failed. It must be called at least once.

@@ -94,8 +94,7 @@ func (p *progress) starved(l Listed, now time.Time) bool {
 	if p.idle == nil {
 		p.idle = map[string]idle{}
 	}
-	// The position also moves within a large transaction.
-	position := channel["Source_Log_File"] + ":" + channel["Read_Source_Log_Pos"]
+	position := channel.ReadPosition()
 	if p.idle[l.Name].position != position {
 		p.idle[l.Name] = idle{position, now}
 	}

@@ -255,16 +255,6 @@ func (c Conn) execStopped(ctx context.Context, sql string) error {
 // ErrLags is returned by await if the server has not applied everything in time.
 var ErrLags = errors.New("it has not applied all transactions in time; check its replication lag")
 
-// Received returns which of the transactions in set the server has applied, or has received as a replica.
-func (c Conn) Received(ctx context.Context, set gtid.Set) (gtid.Set, error) {
-	st, err := c.State(ctx)
-	if err != nil {
-		return gtid.Set{}, err
-	}
-	lacks, err := st.Unreceived(set)
-	return set.Subtract(lacks), err
-}
-
 // Await waits until the server has applied all transactions in set.
 func (c Conn) Await(ctx context.Context, set gtid.Set, limit time.Duration) error {
 	if c.MariaDB() {

@@ -199,8 +199,8 @@ func TestMariaReplica(t *testing.T) {
 		if !st.Replicating || !st.ReadOnly || st.SemiSync || len(Shown(st).Obstacles) > 0 || !st.Lacks(all).IsEmpty() {
 			t.Errorf("the replica is %+v", st)
 		}
-		if got, err := c.Received(t.Context(), all); err != nil || !got.Equal(all) {
-			t.Errorf("the replica has received %s of %s: %v", got, all, err)
+		if got, err := st.Unreceived(all); err != nil || !got.IsEmpty() {
+			t.Errorf("the replica has not received %s of %s: %v", got, all, err)
 		}
 		// As with MASTER_USE_GTID = current_pos, a domain of its own is only in its binlog.
 		must(t, one, "SET gtid_domain_id = 7; CREATE DATABASE own")

@@ -36,9 +36,9 @@ func (c Conn) mariaPromote(ctx context.Context, semiSync bool, allowed func(cont
 		return err
 	}
 	if semiSync {
-		const variable = "SET GLOBAL rpl_semi_sync_master_"
-		err := c.exec(ctx, variable+"timeout = 4294967295", variable+"wait_no_slave = ON",
-			variable+"wait_point = AFTER_SYNC", variable+"enabled = ON")
+		const variable = "GLOBAL rpl_semi_sync_master_"
+		err := c.exec(ctx, "SET "+variable+"timeout = 4294967295, "+variable+"wait_no_slave = ON, "+
+			variable+"wait_point = AFTER_SYNC, "+variable+"enabled = ON")
 		if err != nil {
 			return err
 		}
@@ -84,13 +84,19 @@ func ResumeAt(st instance.State, from Replication) gtid.Position {
 // itself: see MoveMaria.
 func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 	v, err := c.row(ctx, "SELECT "+mariaSessions+" AS sessions, "+eventsRun+" AS events")
-	if err == nil {
-		err = c.exec(ctx, "STOP SLAVE")
-	}
 	if err != nil {
 		return err
 	}
 	st, err := c.State(ctx)
+	if err == nil && st.Channel != nil { // a needless stop could arrive after the next attempt
+		if from.stay && st.Channel.Threads().Applying && v["sessions"] != "ON" && ResumeAt(st, from).Equal(st.Applied) {
+			return c.exec(ctx,
+				mariaBlock("change the channel", mariaClosed, true, restartMaria(mariaFollow(from)+from.tls)))
+		}
+		if err = c.exec(ctx, "STOP SLAVE"); err == nil {
+			st, err = c.State(ctx)
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -73,8 +73,7 @@ func (c Conn) MoveMaria(ctx context.Context, to Node, allowed func(context.Conte
 	}
 	condition := fmt.Sprintf("%s = %s AND SYSDATE(6) < %s", mariaStops, instance.Literal(v["stops"]),
 		instance.Literal(v["late"]))
-	return c.exec(ctx, mariaBlock("change the node", condition+" AND "+mariaClosed, true, fmt.Sprintf(
-		"STOP SLAVE; BEGIN DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN START SLAVE; RESIGNAL; END; "+
-			"CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_HEARTBEAT_PERIOD = 1; END; START SLAVE",
-		instance.Literal(to.Host), to.Port)))
+	return c.exec(ctx, mariaBlock("change the node", condition+" AND "+mariaClosed, true, restartMaria(fmt.Sprintf(
+		"CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_HEARTBEAT_PERIOD = 1",
+		instance.Literal(to.Host), to.Port))))
 }

@@ -50,7 +50,7 @@ func (c Conn) Promote(ctx context.Context, semiSync bool, allowed func(context.C
 		}
 	}
 	// Another leader may have made it writable already, so the present value does not change here.
-	err := c.exec(ctx, "DO asynchronous_connection_failover_reset()", "RESET REPLICA ALL", startReadOnly)
+	err := c.exec(ctx, forgetAll, "RESET REPLICA ALL", startReadOnly)
 	if err != nil {
 		return err
 	}
@@ -60,6 +60,9 @@ func (c Conn) Promote(ctx context.Context, semiSync bool, allowed func(context.C
 // silentAfter is how long a replica waits for a sign of life from a node before it connects again, in
 // seconds. MySQL's default of 60 s is too long, because commits may wait for the replica.
 const silentAfter = 5
+
+var shortSilence = fmt.Sprintf(
+	"SET PERSIST replica_net_timeout = CAST(LEAST(@@GLOBAL.replica_net_timeout, %d) AS UNSIGNED)", silentAfter)
 
 // demote makes a read-only server a replica of kingbus. As soon as the node with the highest weight
 // answers, MySQL moves to it. If that node fails later, MySQL tries the next one. But if the server had
@@ -73,7 +76,10 @@ func (c Conn) demote(ctx context.Context, from Replication) error {
 	if channel != nil { // it has its options, and an operator may have changed them
 		from.Options = nil
 	}
-	if err == nil {
+	if from.stay && channel != nil && channel.Threads().Applying && len(others) == 0 {
+		return c.takeOver(ctx, channel, from)
+	}
+	if err == nil && channel != nil { // a needless stop could arrive after the next attempt
 		err = c.exec(ctx, "STOP REPLICA"+defaultChannel)
 	}
 	if err == nil {
@@ -82,10 +88,7 @@ func (c Conn) demote(ctx context.Context, from Replication) error {
 	if err != nil {
 		return err
 	}
-	statements := append([]string{
-		fmt.Sprintf("SET PERSIST replica_net_timeout = CAST(LEAST(@@GLOBAL.replica_net_timeout, %d) AS UNSIGNED)",
-			silentAfter),
-	}, followStatements(from)...)
+	statements := append([]string{shortSilence}, followStatements(from)...)
 	err = c.execListing(ctx, append(statements, "START REPLICA"+defaultChannel)...) // ListNodes may run, too
 	if wire.Alive(err) && len(from.Options) > 0 {
 		err = fmt.Errorf("%w. Its former channel had %s. To do without that, remove the server from kingbus, and "+
@@ -99,11 +102,13 @@ const defaultChannel = " FOR CHANNEL ''"
 
 const erFunctionFailed = 3200 // ER_UDF_ERROR
 
+const forgetAll = "DO asynchronous_connection_failover_reset()"
+
 // forgetSources empties the list for connection failover. If named channels share the list, it removes
 // only the nodes from it, because the managing account cannot read the other entries.
 func (c Conn) forgetSources(ctx context.Context, nodes []Node, shared bool) error {
 	if !shared {
-		return c.exec(ctx, "DO asynchronous_connection_failover_reset()")
+		return c.exec(ctx, forgetAll)
 	}
 	for _, n := range nodes {
 		err := c.exec(ctx, fmt.Sprintf("DO asynchronous_connection_failover_delete_source('', %s, %d, '')",
@@ -121,7 +126,12 @@ func followStatements(from Replication) []string {
 	if from.Delay > 0 {
 		change = append(change, fmt.Sprintf("SOURCE_DELAY = %.0f", from.Delay.Seconds()))
 	}
-	statements := []string{strings.Join(append(change, from.Options...), ", ") + defaultChannel}
+	first := strings.Join(append(change, from.Options...), ", ") + defaultChannel
+	return append([]string{first}, listStatements(from)...)
+}
+
+// listStatements returns the statements that fill the list for connection failover.
+func listStatements(from Replication) (statements []string) {
 	for i, n := range from.Nodes {
 		if slices.Contains(from.Nodes[:i], n) { // nodes behind a load balancer have the same address
 			continue
@@ -137,11 +147,14 @@ func followStatements(from Replication) []string {
 
 // changeSource returns the beginning of the statement that names the first node.
 func changeSource(from Replication) string {
-	first := from.Nodes[0]
-	return fmt.Sprintf("CHANGE REPLICATION SOURCE TO SOURCE_HOST = %s, SOURCE_PORT = %d, SOURCE_USER = %s, "+
-		"SOURCE_PASSWORD = %s, SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, "+
-		"SOURCE_RETRY_COUNT = 1", instance.Literal(first.Host), first.Port, instance.Literal(from.User),
-		instance.Literal(from.Password))
+	return "CHANGE REPLICATION SOURCE TO " + loginOptions(from) +
+		", SOURCE_AUTO_POSITION = 1, SOURCE_SSL = 1, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1"
+}
+
+// loginOptions returns the options of a channel for the login at the first node.
+func loginOptions(from Replication) string {
+	return addressOptions(from.Nodes[0]) + ", SOURCE_USER = " + instance.Literal(from.User) +
+		", SOURCE_PASSWORD = " + instance.Literal(from.Password)
 }
 
 // Replication describes how a MySQL server can replicate from kingbus.
@@ -215,4 +228,21 @@ func (c Conn) StartReplica(ctx context.Context, allowed func(context.Context) er
 		return c.exec(ctx, startMariaReplica)
 	}
 	return c.exec(ctx, "START REPLICA"+defaultChannel)
+}
+
+// Reinstate starts a stopped channel with its present login, on a server that may have the settings of a source.
+func (c Conn) Reinstate(
+	ctx context.Context, channel instance.Channel, nodes []Node, allowed func(context.Context) error,
+) error {
+	err := c.Bar(ctx, allowed)
+	if err == nil {
+		err = c.SemiSyncOff(ctx, allowed)
+	}
+	if err == nil && channel.Own() && !c.MariaDB() { // a promotion empties the list
+		err = c.ListNodes(ctx, nodes, nil)
+	}
+	if err != nil {
+		return err
+	}
+	return c.StartReplica(ctx, allowed)
 }

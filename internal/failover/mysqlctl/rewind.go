@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
@@ -43,7 +44,7 @@ func (r *Rewind) begin(ctx context.Context) (st instance.State, err error) {
 	if r.marker, err = gtid.ParseAnyGTID(r.plan.Marker); err != nil {
 		return st, err
 	}
-	if err := r.lock(ctx); err != nil {
+	if err := r.conn.supersede(ctx, "kingbus rewind", 5*time.Second, r.allowed); err != nil {
 		return st, err
 	}
 	switch st, err = c.State(ctx); {
@@ -64,24 +65,6 @@ func (r *Rewind) begin(ctx context.Context) (st instance.State, err error) {
 		return st, err
 	}
 	return instance.Need(ctx, c, instance.Settings|instance.GTIDs)
-}
-
-func (r *Rewind) lock(ctx context.Context) error {
-	const name = "'kingbus rewind'"
-	c := r.conn
-	v, err := c.row(ctx, "SELECT IS_USED_LOCK("+name+") AS holder")
-	if err == nil && v["holder"] != "" {
-		if err = r.allowed(ctx); err == nil {
-			err = c.exec(ctx, "KILL "+v["holder"])
-		}
-	}
-	if err != nil && !wire.IsCode(err, wire.ErNoSuchThread) {
-		return err
-	}
-	if v, err = c.row(ctx, "SELECT GET_LOCK("+name+", 5) AS got"); err != nil || v["got"] != "1" {
-		return cmp.Or(err, errors.New("the session of an earlier attempt has not ended yet"))
-	}
-	return r.allowed(ctx)
 }
 
 func (r *Rewind) gtidVariable() string {

@@ -14,14 +14,15 @@ import (
 
 // The prefixes of the keys about one managed server. Its name follows. Record describes the values.
 const (
-	ServerPrefix     = "server/"
-	FencePrefix      = "fence/"
-	FormerPrefix     = "former/"
-	ChannelPrefix    = "channel/"
-	DelayPrefix      = "delay/"
-	StartedPrefix    = "started/"
-	UnverifiedPrefix = "unverified/"
-	CrashedPrefix    = "crashed/"
+	ServerPrefix      = "server/"
+	FencePrefix       = "fence/"
+	FormerPrefix      = "former/"
+	ChannelPrefix     = "channel/"
+	DelayPrefix       = "delay/"
+	StartedPrefix     = "started/"
+	UnverifiedPrefix  = "unverified/"
+	CrashedPrefix     = "crashed/"
+	InterruptedPrefix = "interrupted/"
 )
 
 // The keys about the source. Source describes the values.
@@ -53,12 +54,13 @@ var serverKeys = map[string]func(*Record, []byte){
 		r.server, r.err = decodeServer(v)
 		r.managed = true
 	},
-	FencePrefix:      func(r *Record, v []byte) { r.Unfenced = v != nil },
-	FormerPrefix:     func(r *Record, v []byte) { r.isFormer = meta.Decode(v, &r.former) == nil },
-	ChannelPrefix:    func(r *Record, v []byte) { r.OptionsErr = meta.Decode(v, &r.Options) },
-	DelayPrefix:      func(r *Record, v []byte) { lenient(v, &r.Delay) },
-	UnverifiedPrefix: func(r *Record, v []byte) { lenient(v, &r.Unverified) },
-	CrashedPrefix:    func(r *Record, v []byte) { r.Examined = json.Unmarshal(v, &r.Crashed) == nil },
+	FencePrefix:       func(r *Record, v []byte) { r.Unfenced = v != nil },
+	FormerPrefix:      func(r *Record, v []byte) { r.isFormer = meta.Decode(v, &r.former) == nil },
+	ChannelPrefix:     func(r *Record, v []byte) { r.OptionsErr = meta.Decode(v, &r.Options) },
+	DelayPrefix:       func(r *Record, v []byte) { lenient(v, &r.Delay) },
+	UnverifiedPrefix:  func(r *Record, v []byte) { lenient(v, &r.Unverified) },
+	CrashedPrefix:     func(r *Record, v []byte) { r.Examined = json.Unmarshal(v, &r.Crashed) == nil },
+	InterruptedPrefix: func(r *Record, v []byte) { r.Interrupted = v != nil },
 	StartedPrefix: func(r *Record, v []byte) {
 		r.startLacks = new(string)
 		if err := meta.Decode(v, r.startLacks); err != nil {

@@ -49,6 +49,8 @@ type Roster struct {
 type Record struct {
 	// Unfenced means that the server must become read-only once it answers.
 	Unfenced bool
+	// Interrupted means that a failed promotion may have stopped its replication, or may still do so.
+	Interrupted bool
 	// Options are those of its channel, which a promotion removes. The leader stores them beforehand, so that no
 	// commit waits for this. OptionsErr is why they cannot be read.
 	Options    []string

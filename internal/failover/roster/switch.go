@@ -230,6 +230,9 @@ func (s *Store) Save(ctx context.Context, was Step, next Switch) error {
 		values := Change{SwitchKey: EncodeSwitch(next)}
 		next.putTerms(values)
 		next.putFormer(now, values)
+		if next.Step == StepFollow && now.Of(next.To).Interrupted {
+			values[InterruptedPrefix+next.To] = nil
+		}
 		if next.Ended() {
 			fenceLater(values, &next)
 		}

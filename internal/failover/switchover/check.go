@@ -150,6 +150,7 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *roster.Switch, candidat
 		}
 	} else if err == nil {
 		r.report(sw, new(uint64), nil)
+		r.dropPartial(ctx, sw, candidate)
 		_ = r.fleet.ResyncNow(ctx, to) // this shortens the time without syncs; promote insists on it
 	}
 	return cmp.Or(obsolete(), err)
@@ -272,7 +273,8 @@ func (r *Runner) checkAfterRestarts(ctx context.Context, sw *roster.Switch, now 
 	if err == nil || !sw.Failover {
 		return err
 	}
-	if !r.upkeep.restartReceivers(ctx) {
+	resumed := r.upkeep.resumeInterrupted(ctx, r.still(sw))
+	if !r.upkeep.restartReceivers(ctx) && !resumed {
 		return err
 	}
 	sw.To = wanted

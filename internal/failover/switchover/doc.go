@@ -24,6 +24,10 @@
 // (mysqlctl.Conn.SemiSyncOff). The other statements of a fence confirm nothing, and the leader reverts
 // them (mysqlctl.Conn.Reopen).
 //
+// A statement that has timed out can still take effect. So a move to another node sends its stop and its start
+// together (mysqlctl.Conn.Move). The reversal of a promotion first ends the session of that promotion
+// (mysqlctl.Conn.Claim), and resume.go repeats a reversal that has failed.
+//
 // The new server of a failover may skip syncs while it catches up. The settings record that first. No
 // server with such a record is promoted before the same process has synced its logs (fleet.Fleet.Resync).
 package switchover

@@ -305,6 +305,10 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 		return []string{"Variable_name", "Value"}, [][]string{{"Com_replica_stop", fmt.Sprint(f.stops)}}
 	case has("START REPLICA IO_THREAD"):
 		f.receiver = nil
+	case has("AS holder"):
+		return []string{"got"}, [][]string{{"1"}}
+	case has("AS owned"):
+		return []string{"owned"}, [][]string{{""}}
 	case has("AS started"):
 		return []string{"started"}, [][]string{{fmt.Sprint(fakeStart)}}
 	case has("AS token"):

@@ -22,6 +22,7 @@ type stubHost struct {
 	link               func() fleet.Link
 	usable             func() bool
 	nodes              func() []mysqlctl.Node
+	here               mysqlctl.Node
 	follow             func(context.Context, meta.Keeper, mysqlctl.Server) error
 	unfollow, refollow func(context.Context, meta.Keeper) error
 	attach             func(context.Context, string) (mysqlctl.Replication, error)
@@ -63,6 +64,7 @@ func (h *stubHost) Variables() variable.Values {
 
 func (h *stubHost) Usable() bool           { return h.usable() }
 func (h *stubHost) Nodes() []mysqlctl.Node { return h.nodes() }
+func (h *stubHost) Here() mysqlctl.Node    { return h.here }
 
 func (h *stubHost) Follow(ctx context.Context, k meta.Keeper, s mysqlctl.Server) error {
 	return h.follow(ctx, k, s)

@@ -549,7 +549,7 @@ func (m *machine) replicate() {
 	if m.up && m.replicating {
 		m.checkWhole("replicates")
 	}
-	blocked := m.backup != "" || m.w.maria && m.semiSync // its own commits wait
+	blocked := !m.receives() || m.backup != "" || m.w.maria && m.semiSync // its own commits wait
 	if !m.up || m.stopping || !m.replicating || m.lags || blocked || m.executed.ContainsSet(m.w.stored) {
 		return
 	}

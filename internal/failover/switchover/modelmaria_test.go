@@ -185,12 +185,7 @@ func (m *machine) plainMaria(sql string) error {
 		}
 		m.replica = false
 	case has("CHANGE MASTER"):
-		m.replica, m.feeder = true, nil
-		for _, n := range m.w.members {
-			if has("MASTER_HOST = '" + n.name + "'") {
-				m.feeder = n
-			}
-		}
+		m.changeSource(sql)
 	case has("master_enabled = ON"):
 		m.semiSync = true
 		close(m.waits)

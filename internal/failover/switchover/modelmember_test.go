@@ -237,7 +237,7 @@ func (m *member) newRunner() *Runner {
 			m.awake()
 			return m.address()
 		},
-		attach: m.attach, nodes: m.nodes, link: m.link, hook: m.hook,
+		attach: m.attach, nodes: m.nodes, link: m.link, hook: m.hook, here: mysqlctl.Node{Host: m.name, Port: 3306},
 		failover: variable.FailoverAuto, rejoin: m.w.rejoinMode,
 		approach: func(s mysqlctl.Server) {
 			m.w.locked(func() {

@@ -38,6 +38,8 @@ type machine struct {
 
 	settings
 	work
+	channel
+	claim
 	disk
 	switched int     // how often semi-sync was set; survives a restart
 	closed   int     // how often it was made read-only
@@ -211,7 +213,7 @@ func (m *machine) state() (s *instancetest.Server) {
 	s.End, s.Backup = sourceEnd(logged), m.backup
 	s.End.File = fileName(len(m.files))
 	if m.replica {
-		s.Replicate("n1", 3306, m.replicating)
+		m.describe(s.Replicate("n1", 3306, m.replicating))
 	}
 	return s
 }
@@ -239,6 +241,9 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 	}
 	if done, columns, rows, err := m.runSyncs(sql); done {
 		return columns, rows, err
+	}
+	if done, err := m.runMove(sql); done {
+		return nil, nil, err
 	}
 	if m.runEmergency(sql) {
 		return nil, nil, nil
@@ -323,12 +328,7 @@ func (m *machine) change(sql string, clock time.Time) error {
 		}
 		m.replica = false
 	case has("CHANGE REPLICATION"):
-		m.replica, m.feeder = true, nil
-		for _, n := range m.w.members {
-			if has("SOURCE_HOST = '" + n.name + "'") {
-				m.feeder = n
-			}
-		}
+		m.changeSource(sql)
 	case has("START REPLICA"):
 		m.replicating = true
 		own := plus(m.executed, m.waiting).Subtract(m.w.stored).Subtract(m.w.flushed)
@@ -416,6 +416,9 @@ type line struct {
 	steady bool
 	// before runs before a statement is sent. It may be nil.
 	before func(sql string)
+	// pending counts the statements that have not ended. running means that KILL cannot interrupt the present one.
+	pending         atomic.Int32
+	killed, running bool
 }
 
 var errBroken = errors.New("the connection is broken")
@@ -476,7 +479,11 @@ func (l *line) Query(ctx context.Context, sql string) (*wire.Result, error) {
 	}
 	w := l.to.w
 	answers := make(chan reply, 1)
-	w.group.Go(func() { l.deliver(sql, answers) })
+	l.pending.Add(1)
+	w.group.Go(func() {
+		defer l.pending.Add(-1)
+		l.deliver(sql, answers)
+	})
 	timeout := time.NewTimer(answerTime)
 	defer timeout.Stop()
 	select {
@@ -543,9 +550,10 @@ func (l *line) deliver(sql string, answers chan<- reply) {
 		strings.HasPrefix(sql, offMaria) {
 		w.group.Go(func() { l.repeat(sql) })
 	}
+	l.awaitStop(sql)
 	for {
 		w.mu.Lock()
-		here, cut := l.to.up && l.to.life == l.life, l.to.cut[l.from]
+		here, cut := l.to.up && l.to.life == l.life && (!l.killed || l.running), l.to.cut[l.from]
 		if !here {
 			w.mu.Unlock()
 			answers <- reply{err: errBroken}
@@ -569,10 +577,11 @@ func (l *line) deliver(sql string, answers chan<- reply) {
 		answers <- l.await(found[1], found[2])
 		return
 	}
-	var r reply
+	l.running = false
+	r, done := l.runClaim(sql)
 	if strings.Contains(sql, "CONNECTION_ID() AS id") {
 		r.columns, r.rows = []string{"id"}, [][]string{{strconv.Itoa(l.id)}}
-	} else {
+	} else if !done {
 		r.columns, r.rows, r.err = l.to.run(sql)
 	}
 	w.mu.Unlock()

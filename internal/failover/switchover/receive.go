@@ -24,7 +24,7 @@ func (r *Runner) enlist(ctx context.Context, sw *roster.Switch, l fleet.Listed) 
 	r.report(sw, new(l.Read().Lacks(r.fleet.Stream.Status().Executed).Count()), nil)
 	t := l.Read().Channel.Threads()
 	if t == nil || l.Read().Replicating || !sw.Overrules(health.Replication) {
-		sw.Stopped = t != nil && !t.Applying
+		sw.Stopped = t != nil && !t.Applying && !r.fleet.Now().Of(l.Name).Interrupted
 		return nil
 	}
 	return r.fleet.Change(ctx, r.fleet.Dial, l.Login(), func(c mysqlctl.Conn) error {
@@ -47,39 +47,15 @@ func halted(sw *roster.Switch, st instance.State) error {
 	return nil
 }
 
-// dismiss makes the new server of a failed switch a replica again, as far as it was one.
-func (r *Runner) dismiss(ctx context.Context, sw *roster.Switch, c mysqlctl.Conn) error {
-	st, err := c.State(ctx)
-	if err != nil {
-		return err
-	}
-	errant := sw.Overrules(health.ErrantTransactions) && st.Channel == nil
-	if st.Replicating || sw.Stopped || halted(sw, st) != nil || errant { // another leader may still be promoting it
-		return c.Bar(ctx, r.still(sw))
-	}
-	if !st.Channel.Foreign() {
-		return r.rejoiner.Connect(ctx, c, sw.To, false, r.still(sw))
-	}
-	if err := c.Bar(ctx, r.still(sw)); err != nil {
-		return err
-	}
-	if err := c.SemiSyncOff(ctx, r.still(sw)); err != nil {
-		return err
-	}
-	return c.StartReplica(ctx, r.still(sw))
-}
-
 // receiveTime is how long a replica may receive nothing before it must connect to another node.
 const receiveTime = time.Second
 
 // receive waits until the new server has applied all transactions in set. The server may replicate
 // from a node that no longer answers, and notice this late. Then receive connects it to this node.
-func (r *Runner) receive(
-	ctx context.Context, sw *roster.Switch, c mysqlctl.Conn, to mysqlctl.Server, set gtid.Set,
-) error {
+func (r *Runner) receive(ctx context.Context, sw *roster.Switch, c mysqlctl.Conn, set gtid.Set) error {
 	var locks mysqlctl.Unlocker
 	var first, backlog uint64
-	for last, moved := (gtid.Set{}), false; ; {
+	for supply := (intake{}); ; {
 		err := c.Await(ctx, set, min(receiveTime, r.left(sw)))
 		if !errors.Is(err, mysqlctl.ErrLags) || r.left(sw) <= 0 {
 			return err
@@ -103,26 +79,75 @@ func (r *Runner) receive(
 			return err
 		}
 		// In a switchover, another server's replica keeps its channel: no trial runs while writes are refused.
-		if moved || blocked || !sw.Failover && st.Channel.Foreign() {
+		if blocked || !sw.Failover && st.Channel.Foreign() {
 			continue
 		}
-		received, err := c.Received(ctx, set)
+		starves, err := supply.starves(st, set)
+		if starves {
+			err = r.feed(ctx, sw, c, st)
+		}
 		if err != nil {
 			return err
-		}
-		moved, last = !received.ContainsSet(set) && received.Equal(last), received
-		if moved {
-			if err := r.feed(ctx, sw, c, to); err != nil {
-				return err
-			}
 		}
 	}
 }
 
+// intake watches the receiver of the new server.
+type intake struct {
+	position string // at the last look
+	moves    int
+}
+
+// starves reports whether the server must move to this node now. It moves a second time only for a new password.
+func (i *intake) starves(st instance.State, set gtid.Set) (bool, error) {
+	missing, err := st.Unreceived(set)
+	last := i.position
+	i.position = st.Channel.ReadPosition()
+	switch {
+	case err != nil, missing.IsEmpty(), i.position != last, i.moves > 1, i.moves == 1 && !st.Channel.Denied():
+		return false, err
+	case st.MariaDB() && st.Replicating && !missing.Equal(st.Lacks(set)): // a move would drop its relay log
+		return false, nil
+	}
+	i.moves++
+	return true, nil
+}
+
 // feed connects the new server to this node.
-func (r *Runner) feed(ctx context.Context, sw *roster.Switch, c mysqlctl.Conn, to mysqlctl.Server) error {
-	r.cfg.Log.Info("the new source receives nothing; connecting it to this node", "server", to.Name)
-	return r.rejoiner.Connect(ctx, c, to.Name, true, r.still(sw))
+func (r *Runner) feed(ctx context.Context, sw *roster.Switch, c mysqlctl.Conn, st instance.State) error {
+	r.cfg.Log.Info("the new source receives nothing; connecting it to this node", "server", sw.To)
+	if mysqlctl.Movable(st) {
+		return c.Move(ctx, r.fleet.Host.Here(), r.fleet.Host.Nodes(), r.still(sw))
+	}
+	return r.rejoiner.Connect(ctx, c, sw.To, true, r.still(sw))
+}
+
+// rollbackTime limits the wait of dropPartial.
+const rollbackTime = 10 * time.Second
+
+// dropPartial feeds a MySQL that has got a part of a transaction from the lost source itself. The rest never comes, so
+// its promotion would wait a minute. A new connection rolls the part back. The failover goes on if that fails.
+func (r *Runner) dropPartial(ctx context.Context, sw *roster.Switch, to fleet.Listed) {
+	if to.Read().MariaDB() || !to.Read().Channel.Foreign() || sw.Stopped {
+		return
+	}
+	err := r.fleet.Dial.On(ctx, to.Login(), func(c mysqlctl.Conn) error {
+		if partial, err := c.InTransaction(ctx); err != nil || !partial {
+			return err
+		}
+		if err := r.feed(ctx, sw, c, to.Read()); err != nil {
+			return err
+		}
+		for end := time.Now().Add(rollbackTime); time.Now().Before(end); {
+			if partial, err := c.InTransaction(ctx); err != nil || !partial {
+				return err
+			}
+		}
+		return errors.New("it has not rolled back in time")
+	})
+	if err != nil && ctx.Err() == nil {
+		r.cfg.Log.Warn("cannot end a partial transaction of the new source", "server", sw.To, "error", err)
+	}
 }
 
 // unlock ends sessions that block the new server of a failover, and reports whether it was blocked. A

@@ -112,7 +112,7 @@ func (r *Runner) transfer(ctx context.Context, sw *roster.Switch, set gtid.Set, 
 		}
 	}
 	return r.fleet.Change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
-		return r.receive(ctx, sw, c, to, set)
+		return r.receive(ctx, sw, c, set)
 	})
 }
 
@@ -143,6 +143,9 @@ func (r *Runner) promote(ctx context.Context, sw *roster.Switch, to mysqlctl.Ser
 		allowed := func(ctx context.Context) error {
 			approached()
 			return r.still(sw)(ctx)
+		}
+		if err := c.Claim(ctx, r.still(sw)); err != nil {
+			return errors.Join(locked, err)
 		}
 		if err := c.Promote(ctx, sw.SemiSync, allowed); err != nil {
 			return errors.Join(locked, err)
@@ -257,6 +260,9 @@ func (r *Runner) attachOld(ctx context.Context, sw *roster.Switch, old, source m
 // begins.
 func (r *Runner) undo(ctx context.Context, sw *roster.Switch, from, to mysqlctl.Server) error {
 	err := r.fleet.Change(ctx, r.fleet.Dial, to, func(c mysqlctl.Conn) error { return r.dismiss(ctx, sw, c) })
+	if err != nil {
+		err = errors.Join(err, r.noteInterrupted(ctx, sw))
+	}
 	if refused := r.fleet.Host.Refollow(ctx, r.fleet.Store.During(sw).Keeper()); refused != nil {
 		return fmt.Errorf("kingbus does not follow the old source again: %w: %w", roster.ErrAgain, refused)
 	}

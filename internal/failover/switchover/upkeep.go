@@ -67,6 +67,7 @@ var chores = []chore{
 	{"follow a promoted server", promotedEvery, following, (*upkeep).followPromoted},
 	{"check how MariaDB starts", recheckEvery, managing | onChange, (*upkeep).checkMariaStarts},
 	{"make the source writable", recheckEvery, managing | linked | onChange, (*upkeep).reopenSource},
+	{"start interrupted replicas", steerEvery, managing, (*upkeep).checkInterrupted},
 	{"update the nodes of replicas", steerEvery, managing | delayed, (*upkeep).steerReplicas},
 	{"restart receivers", receiversEvery, managing | delayed, (*upkeep).checkReceivers},
 	{"record scheduled events", eventsEvery, linked, (*upkeep).observeEvents},

@@ -63,6 +63,18 @@ func (c Channel) Own() bool { return c["Source_User"] != "" && !c.Foreign() }
 // Connected reports whether the receiver has a connection.
 func (c Channel) Connected() bool { return c["Replica_IO_Running"] == "Yes" }
 
+// Denied reports whether the source has refused the last login of the receiver.
+func (c Channel) Denied() bool { return c["Last_IO_Errno"] == "1045" }
+
+// Stopped reports whether both threads are stopped, and not by an error of the applier.
+func (c Channel) Stopped() bool {
+	t := c.Threads()
+	return t != nil && !t.Receiving && !t.Applying && t.ApplierError == ""
+}
+
+// ReadPosition returns how far the receiver has read. It moves with each event, also within a transaction.
+func (c Channel) ReadPosition() string { return c["Source_Log_File"] + ":" + c["Read_Source_Log_Pos"] }
+
 // RelayLogUnreadable reports whether the applier has stopped because it cannot read the relay log. A server does not
 // sync that log at each event, so a power loss can tear it.
 func (c Channel) RelayLogUnreadable() bool {

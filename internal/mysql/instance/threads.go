@@ -25,9 +25,10 @@ func (c Channel) Threads() *Threads {
 	if c == nil {
 		return nil
 	}
-	receiver := c["Replica_IO_Running"] // "Connecting" while it fails over to another node
+	receiver := c["Replica_IO_Running"] // "Connecting" while it fails over to another node. MariaDB then shows "Preparing"
 	t := &Threads{
-		Receiving: receiver == "Yes" || receiver == "Connecting", Applying: c["Replica_SQL_Running"] == "Yes",
+		Receiving: receiver == "Yes" || receiver == "Connecting" || receiver == "Preparing",
+		Applying:  c["Replica_SQL_Running"] == "Yes",
 	}
 	if lag, err := strconv.ParseUint(c["Seconds_Behind_Source"], 10, 64); err == nil {
 		t.LagSeconds = &lag
