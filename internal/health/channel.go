@@ -123,6 +123,9 @@ func notReplicating(c *Case) Findings {
 		f.Text += ": its applier was stopped"
 	case t.Applying:
 		f.Text += ": its receiver was stopped"
+	case c.Channel.Own() && c.SemiSync && LeaderStarts(c.State):
+		f.Text += ": its replication has not started yet"
+		f.Next = "the leader does that within 10 s, unless you have run STOP SLAVE, or failover is follow"
 	default:
 		f.Text += ": its replication was stopped"
 	}

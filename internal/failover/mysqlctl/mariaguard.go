@@ -67,8 +67,9 @@ var closeMaria = mariaBlock("make the server read-only", "TRUE", true,
 		"OR user = 'system user' AND command IN ('Connect', 'Query')) THEN SET GLOBAL TRANSACTION READ ONLY; END IF")
 
 // startMariaReplica starts replication. It is a block, so that closeMaria cannot come in between.
-var startMariaReplica = mariaBlock("start replication", "TRUE", true,
-	"SET GLOBAL TRANSACTION READ WRITE; START SLAVE")
+var startMariaReplica = mariaBlock("start replication", "TRUE", true, startThreads)
+
+const startThreads = "SET GLOBAL TRANSACTION READ WRITE; START SLAVE"
 
 // mariaOpen is Open for MariaDB.
 func (c Conn) mariaOpen(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {

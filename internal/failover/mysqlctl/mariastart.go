@@ -35,3 +35,33 @@ func (c Conn) Remembered(ctx context.Context) error {
 	}
 	return err
 }
+
+// mariaTouched counts the statements that have started, stopped or changed a channel since the start of a MariaDB.
+const mariaTouched = "(SELECT SUM(variable_value) FROM information_schema.global_status WHERE variable_name IN " +
+	"('COM_STOP_SLAVE', 'COM_STOP_ALL_SLAVES', 'COM_START_SLAVE', 'COM_START_ALL_SLAVES', 'COM_CHANGE_MASTER'))"
+
+// FirstStart starts the replication of a MariaDB whose configuration leaves that to the leader: see
+// health.LeaderStarts. It does nothing if anybody has touched a channel since the start of the server. The server
+// checks that again, so it refuses a statement that arrives after an operator's stop, or after a promotion.
+func (c Conn) FirstStart(ctx context.Context, allowed func(context.Context) error) (started bool, _ error) {
+	channel, _, err := c.Channels(ctx)
+	ran := channel["Gtid_IO_Pos"] != "" // FLUSH GLOBAL STATUS may have reset the counters
+	if err != nil || !channel.Own() || !channel.Stopped() || ran {
+		return false, err
+	}
+	st, err := instance.Need(ctx, c, instance.Settings)
+	if err != nil || !st.ReadOnly || !health.LeaderStarts(st) {
+		return false, err
+	}
+	if v, err := c.row(ctx, "SELECT "+mariaTouched+" AS touched"); err != nil || v["touched"] != "0" {
+		return false, err
+	}
+	if err := c.SemiSyncOff(ctx, allowed); err != nil {
+		return false, err
+	}
+	if err := allowed(ctx); err != nil {
+		return false, err
+	}
+	err = c.exec(ctx, mariaBlock("start replication", mariaClosed+" AND "+mariaTouched+" = 0", true, startThreads))
+	return err == nil, err
+}

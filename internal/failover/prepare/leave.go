@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/settings/acking"
 )
@@ -206,6 +207,9 @@ func (l *leaving) planConfiguration() {
 			if !s.MariaDB() {
 				f.Lines = append(f.Lines, "super_read_only = OFF")
 			}
+		}
+		if health.LeaderStarts(s.State) {
+			f.Lines = append(f.Lines, "skip_slave_start = OFF")
 		}
 		if f.Lines != nil {
 			l.Config = append(l.Config, f)

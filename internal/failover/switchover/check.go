@@ -264,9 +264,8 @@ func (r *Runner) rememberWritable(ctx context.Context, sw *roster.Switch, source
 	return rememberChain(ctx, r.fleet.Store.During(sw), mysqlctl.ChainOf(source, r.fleet.Host.Nodes()))
 }
 
-// checkAfterRestarts is check. If a failover cannot begin, it restarts the receivers that have
-// stopped, and checks once more. It does not begin with that, because a replica that is down would
-// delay every failover.
+// checkAfterRestarts is check. If a failover cannot begin, it starts the replicas that no operator has stopped, and
+// checks once more. It does not begin with that, because a replica that is down would delay every failover.
 func (r *Runner) checkAfterRestarts(ctx context.Context, sw *roster.Switch, now *roster.Roster) error {
 	wanted := sw.To
 	err := r.check(ctx, sw, now)
@@ -274,7 +273,8 @@ func (r *Runner) checkAfterRestarts(ctx context.Context, sw *roster.Switch, now 
 		return err
 	}
 	resumed := r.upkeep.resumeInterrupted(ctx, r.still(sw))
-	if !r.upkeep.restartReceivers(ctx) && !resumed {
+	started := r.upkeep.startMarias(ctx, r.still(sw))
+	if !r.upkeep.restartReceivers(ctx) && !resumed && !started {
 		return err
 	}
 	sw.To = wanted

@@ -3,6 +3,8 @@ package switchover
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -22,7 +24,7 @@ func (u *upkeep) checkMariaStarts(ctx context.Context, revision uint64) (done bo
 			if unguarded, err := u.unguarded(ctx, c, s); err != nil || unguarded {
 				return err
 			}
-			return u.checkMariaStart(ctx, revision, s.Name, c)
+			return u.checkMariaStart(ctx, revision, s, c)
 		})
 		if err != nil {
 			u.log.Debug("cannot check a MariaDB server", "server", s.Name, "error", err)
@@ -40,10 +42,10 @@ func (u *upkeep) checkMariaStarts(ctx context.Context, revision uint64) (done bo
 	return true
 }
 
-func (u *upkeep) checkMariaStart(ctx context.Context, revision uint64, name string, c mysqlctl.Conn) error {
-	lacks, err := u.fleet.RecordStart(ctx, name, c)
+func (u *upkeep) checkMariaStart(ctx context.Context, revision uint64, s mysqlctl.Server, c mysqlctl.Conn) error {
+	lacks, err := u.fleet.RecordStart(ctx, s.Name, c)
 	if lacks != "" {
-		u.log.Warn("a lost source would not be replaced automatically", "server", name, "reason", lacks)
+		u.log.Warn("a lost source would not be replaced automatically", "server", s.Name, "reason", lacks)
 	}
 	if err != nil {
 		return err
@@ -58,7 +60,33 @@ func (u *upkeep) checkMariaStart(ctx context.Context, revision uint64, name stri
 	if err != nil {
 		return err
 	}
-	return c.Unblock(ctx)
+	if u.fleet.Now().Barred(s) == nil {
+		_, err = c.FirstStart(ctx, u.unchanged(revision))
+	}
+	return errors.Join(err, c.Unblock(ctx))
+}
+
+// startMarias does not leave a failover waiting for checkMariaStarts. It reports whether it has started a replica.
+func (u *upkeep) startMarias(ctx context.Context, allowed func(context.Context) error) bool {
+	var group sync.WaitGroup
+	var some atomic.Bool
+	for _, s := range u.guardedReplicas() {
+		if !s.Maria() {
+			continue
+		}
+		group.Go(func() {
+			err := u.fleet.Change(ctx, u.fleet.Dial, s, func(c mysqlctl.Conn) error {
+				started, err := c.FirstStart(ctx, allowed)
+				some.CompareAndSwap(false, started)
+				return err
+			})
+			if err != nil {
+				u.log.Debug("cannot start a MariaDB replica", "server", s.Name, "error", err)
+			}
+		})
+	}
+	group.Wait()
+	return some.Load()
 }
 
 // unguarded reports whether kingbus must leave a server alone. If it could only follow the server up to now, it

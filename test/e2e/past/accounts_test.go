@@ -50,8 +50,10 @@ func (x *site) expectWarnings(o opinion) {
 			x.t.Errorf("the dry run does not warn of %s: %s", tr, o.dryRun)
 		}
 	}
-	if len(o.check.Remarks) > 0 {
-		x.t.Errorf("prepare has left out grants: %+v", o.check.Remarks)
+	for _, remark := range o.check.Remarks {
+		if remark.ID != health.StartsApplier { // these servers keep the configuration of 0.6.0
+			x.t.Errorf("prepare has left out grants: %+v", remark)
+		}
 	}
 }
 

@@ -1,0 +1,36 @@
+package health
+
+import (
+	"strings"
+
+	"kingbus/internal/mysql/instance"
+)
+
+// Each managed MariaDB starts with semi-sync, because it may have been the source. If it also starts its applier, that
+// waits for an acknowledgement, and a shutdown waits for the applier. So its configuration has skip_slave_start, and
+// the leader starts replication after it has turned semi-sync off.
+
+// startMark is a comment in init_slave. Without it, skip_slave_start is an operator's way to keep a replica stopped.
+const startMark = "/*kingbus-starts*/"
+
+// StartsApplier is the code for a MariaDB replica without MariaStartOptions.
+const StartsApplier = "skip_slave_start"
+
+// MariaStartOptions returns the lines of a MariaDB's configuration that leave the start of replication to the leader.
+func MariaStartOptions() []string {
+	return []string{"skip_slave_start = ON", "init_slave = " + startMark}
+}
+
+// LeaderStarts reports whether the settings of a server ask the leader to start its replication.
+func LeaderStarts(s instance.State) bool {
+	return s.MariaDB() && strings.Contains(s.Variables["init_slave"], startMark)
+}
+
+func startsApplier(c *Case) Findings {
+	semiSync := c.Source != nil && c.Source.SemiSync
+	return when(c.MariaDB() && semiSync && c.Channel.Own() && !LeaderStarts(c.State), Finding{
+		Text:   "after each start, its shutdown can hang until the leader has turned semi-sync off",
+		Config: MariaStartOptions(),
+		Next:   "first upgrade all nodes. Keep your own statements in init_slave after that comment",
+	})
+}
