@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"kingbus/internal/mysql/gtid"
@@ -34,11 +35,31 @@ func (a *asker) completed(ctx context.Context) (stored func() bool, err error) {
 		logged := f.executed.Subtract(f.purged) // SET gtid_purged adds GTIDs that are in no binlog
 		return func() bool { return status().Executed.ContainsSet(logged) }, err
 	case a.was.maria && status().Executed.IsMaria(): // its SHOW MASTER STATUS waits for commits
-		state, err := t.binlogState()
-		return func() bool { return gtid.Progress{Logged: status().Executed}.HasPosition(state.Position()) }, err
+		return a.completedAtMaria(t)
 	}
 	end, err := instance.BinlogEnd(ctx, a.client, a.was.version)
 	return func() bool { return !end.After(status().SourceEnd) }, err
+}
+
+// completedAtMaria is completed for a MariaDB. Its GTIDs include commits that hang on a full disk, and that kingbus
+// cannot read. So it is also enough that the stream has the position of the last completed commit.
+func (a *asker) completedAtMaria(t *talk) (stored func() bool, err error) {
+	status := a.cfg.Stream.Status
+	state, err := t.binlogState()
+	byGTID := func() bool { return gtid.Progress{Logged: status().Executed}.HasPosition(state.Position()) }
+	if err != nil || byGTID() {
+		return byGTID, err
+	}
+	rows, err := query(t.ctx, a.client, "SHOW GLOBAL STATUS LIKE 'Binlog_snapshot_%'")
+	values := instance.ByName(rows)
+	pos, unknown := strconv.ParseUint(values["binlog_snapshot_position"], 10, 64)
+	if unknown != nil || pos == 0 {
+		return byGTID, err
+	}
+	return func() bool {
+		end := status().SourceEnd
+		return byGTID() || end.File == values["binlog_snapshot_file"] && end.Pos >= pos
+	}, nil
 }
 
 // filterTime limits the query for the binlog filter, which can wait for a commit.
