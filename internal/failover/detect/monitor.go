@@ -33,6 +33,8 @@ type Monitor struct {
 	pause    *countdown
 	ports    meta.Section[*portReport]
 	port     atomic.Pointer[portReport] // nil without primary-listen
+	hangs    meta.Section[*hangReport]
+	hang     atomic.Pointer[hangReport]
 
 	// marked means that an emergency may have left marks since findEmergencies has looked.
 	marked atomic.Bool
@@ -116,6 +118,8 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 	m.attempts.Report(cfg.Attempt.last.Load)
 	m.ports = meta.NewSection[*portReport](cfg.Reports, "port")
 	m.ports.Report(m.port.Load)
+	m.hangs = meta.NewSection[*hangReport](cfg.Reports, "hang")
+	m.hangs.Report(m.ownHang)
 	m.others.Report(m.report)
 	return m
 }
@@ -139,10 +143,11 @@ func (m *Monitor) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
+	group.Go(func() { m.watchHang(ctx) })
 	group.Go(func() { m.fleet.NoteProgress(ctx) })
 	group.Go(func() { m.resumeWatch(ctx) })
 	for _, work := range []func(context.Context){
-		m.keepGuarantee, m.noteDrained, m.findEmergencies, m.settleCauses, m.survey, m.watchCommits,
+		m.keepGuarantee, m.noteDrained, m.findEmergencies, m.settleCauses, m.survey, m.watchCommits, m.replaceStalled,
 	} {
 		group.Go(func() { fleet.WhileLeading(ctx, m.fleet.Stream, work) })
 	}
@@ -206,6 +211,9 @@ func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.Facts()) }
 // Objection returns why kingbus must not replace the source by itself, now that it is lost. The error has
 // the next step.
 func (m *Monitor) Objection() error {
+	if last := m.fleet.Now().Last(); forStall(last) && !last.Ended() {
+		return m.stallObjection()
+	}
 	f := m.Facts()
 	f.Linked, f.Stalled, f.Promoting = false, false, false
 	f.NoCandidate, f.AnswersAt = "", "" // the failover checks the servers again, and alive has just asked the source
@@ -243,6 +251,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	}
 	f.Waiting = m.waiting(now, st.Epoch, f.Linked)
 	f.Backlog, f.Detection = m.surveys.knownBacklog(st.Epoch), closedAfter
+	m.addStall(&f, now, values)
 	f.Emergency = now.Source.Emergency
 	f.Unguarded = now.Unguarded(source)
 	f.Unwatched = seen.Paused && !seen.Watched && m.needsWatchdog(source)

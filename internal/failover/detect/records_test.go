@@ -11,6 +11,7 @@ import (
 func TestRecords(t *testing.T) {
 	formattest.Check[[]reportedFinding](t, formats.Report, "findings")
 	formattest.Check[*backlogReport](t, formats.Report, "backlog")
+	formattest.Check[*hangReport](t, formats.Report, "hang")
 	formattest.Check[*AttemptReport](t, formats.Report, "attempt")
 	formattest.Check[*portReport](t, formats.Report, "port")
 	formattest.Check[*watchReport](t, formats.Report, "watch")

@@ -27,18 +27,20 @@ const (
 
 // stallClock measures how long the same commit is in progress. The zero value is ready to use.
 type stallClock struct {
-	connection string
-	since      time.Time
+	connection, transaction string
+	since                   time.Time
 }
 
-// stalled takes the oldest commit at the source, and reports whether that commit hangs.
-func (s *stallClock) stalled(now time.Time, c mysqlctl.Commit) bool {
+// hung takes the oldest commit at the source. It returns how long that commit has been in progress, without the
+// time that its rows may need.
+func (s *stallClock) hung(now time.Time, c mysqlctl.Commit) time.Duration {
 	const rounding = 2 * time.Second
 	// The age includes the statement before its commit. It only shows that a later statement has begun.
-	if c.Connection != s.connection || c.Age+rounding < now.Sub(s.since) {
-		s.connection, s.since = c.Connection, now
+	if c.Connection == "" || c.Connection != s.connection || c.Transaction != s.transaction ||
+		c.Age+rounding < now.Sub(s.since) {
+		*s = stallClock{c.Connection, c.Transaction, now}
 	}
-	return c.Connection != "" && now.Sub(s.since) >= stallAfter+time.Duration(c.Rows/stallRows)*time.Second
+	return now.Sub(s.since) - time.Duration(c.Rows/stallRows)*time.Second
 }
 
 // watchCommits runs on the leader. It reports whether the commits of a managed source hang.
@@ -65,7 +67,7 @@ func (m *Monitor) watchCommits(ctx context.Context) {
 		if source == wasSource && end == wasEnd && m.hasWatchdog(source.UUID) {
 			oldest = m.oldestCommit(ctx, source, clock)
 		}
-		set(clock.stalled(time.Now(), oldest))
+		set(clock.hung(time.Now(), oldest) >= stallAfter)
 	}
 }
 
@@ -88,12 +90,14 @@ func (m *Monitor) hasWatchdog(uuid string) bool {
 // silence, because an account statement that hangs blocks logins and this question.
 func (m *Monitor) oldestCommit(ctx context.Context, s mysqlctl.Server, clock stallClock) (oldest mysqlctl.Commit) {
 	err := m.commits.Lasting(m.fleet.Dial).On(ctx, s, func(c mysqlctl.Conn) (err error) {
-		oldest, err = c.OldestCommit(ctx)
+		oldest, err = c.OldestCommit(ctx, clock.connection)
 		return err
 	})
 	locked := source.IsSilent(err) && !fleet.Refused(err) && !m.fleet.Stream.Status().Node.Full
 	if (source.IsFull(err) || locked) && m.fleet.Host.Link().Hears() {
-		return mysqlctl.Commit{Connection: cmp.Or(clock.connection, "unknown"), Age: math.MaxInt64 / 2}
+		return mysqlctl.Commit{
+			Connection: cmp.Or(clock.connection, "unknown"), Transaction: clock.transaction, Age: math.MaxInt64 / 2,
+		}
 	}
 	if err != nil {
 		m.cfg.Log.Debug("cannot ask the source for its commits", "server", s.Name, "error", err)

@@ -22,6 +22,9 @@ func TestStallClock(t *testing.T) {
 			func(d time.Duration) commit { return commit{Connection: "7", Age: d, Rows: 1e6} }, 65 * time.Second,
 		},
 		"short commits without a binlog": {func(time.Duration) commit { return commit{Connection: "7"} }, 0},
+		"a procedure with many commits": {
+			func(d time.Duration) commit { return commit{Connection: "7", Transaction: d.String(), Age: d} }, 0,
+		},
 		"long statements of many clients": {
 			func(d time.Duration) commit { return commit{Connection: d.String(), Age: time.Hour} }, 0,
 		},
@@ -29,7 +32,7 @@ func TestStallClock(t *testing.T) {
 		var clock stallClock
 		var got time.Duration
 		for d, began := time.Duration(0), time.Now(); d < time.Hour && got == 0; d += stallEvery {
-			if clock.stalled(began.Add(d), tc.at(d)) {
+			if clock.hung(began.Add(d), tc.at(d)) >= stallAfter {
 				got = d
 			}
 		}

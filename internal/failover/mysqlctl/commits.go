@@ -3,7 +3,9 @@ package mysqlctl
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"kingbus/internal/mysql/instance"
@@ -13,6 +15,8 @@ import (
 type Commit struct {
 	// Connection is "" if there is no such commit.
 	Connection string
+	// Transaction is InnoDB's id.
+	Transaction string
 	// Age is the time since its statement began, in whole seconds.
 	Age time.Duration
 	// Rows is how many rows all commits in progress have changed. The server writes them to its binlog.
@@ -28,8 +32,11 @@ const committing = "p.state IN ('waiting for handler commit', 'Commit', 'Writing
 // OldestCommit returns the oldest commit in progress. It returns none while a commit waits for a
 // semi-sync acknowledgement, because the other commits wait behind that one. It takes no lock of the
 // binlog, so it also works while the disk is full.
-func (c Conn) OldestCommit(ctx context.Context) (oldest Commit, err error) {
-	rows, err := c.rows(ctx, 3, "SELECT p.id AS committing, p.time, t.trx_rows_modified FROM "+instance.Processes(c)+
+//
+// It prefers the connection known, because an older transaction can begin its commit later.
+func (c Conn) OldestCommit(ctx context.Context, known string) (oldest Commit, err error) {
+	rows, err := c.rows(ctx, 4, "SELECT p.id AS committing, p.time, t.trx_rows_modified, t.trx_id FROM "+
+		instance.Processes(c)+
 		" p JOIN information_schema.innodb_trx t ON t.trx_mysql_thread_id = p.id WHERE "+committing+
 		" AND NOT EXISTS (SELECT * FROM "+instance.Processes(c)+" WHERE state LIKE 'Waiting for semi-sync ACK%')"+
 		" ORDER BY t.trx_started, p.id")
@@ -43,9 +50,31 @@ func (c Conn) OldestCommit(ctx context.Context) (oldest Commit, err error) {
 			return Commit{}, err
 		}
 		oldest.Rows += changed
-		if oldest.Connection == "" {
+		if oldest.Connection == "" || string(row[0]) == known {
+			oldest.Transaction = string(row[3])
 			oldest.Connection, oldest.Age = string(row[0]), time.Duration(seconds)*time.Second
 		}
 	}
 	return oldest, nil
+}
+
+// CommitSession returns a lasting session for OldestCommit, unless the server cannot spare one. The caller closes it.
+func (d Dialer) CommitSession(ctx context.Context, s Server) (*Conn, error) {
+	client, err := d(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	c := &Conn{Client: client}
+	uuid, err := c.UUID(ctx)
+	switch {
+	case err != nil:
+	case !strings.EqualFold(uuid, s.UUID):
+		err = fmt.Errorf("another server than %s answers at %s", s.Name, s.Address())
+	case c.Scarce(ctx):
+		err = fmt.Errorf("%s cannot spare a connection", s.Name)
+	default:
+		return c, nil
+	}
+	_ = c.Close()
+	return nil, err
 }

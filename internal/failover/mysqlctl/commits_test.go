@@ -56,7 +56,7 @@ func oldestCommit(t *testing.T, s Server) (oldest Commit) {
 	t.Helper()
 	time.Sleep(150 * time.Millisecond) // InnoDB refreshes innodb_trx only after 100 ms without a query
 	on(t, s, func(c Conn) (err error) {
-		oldest, err = c.OldestCommit(t.Context())
+		oldest, err = c.OldestCommit(t.Context(), "")
 		return err
 	})
 	return oldest

@@ -3,6 +3,8 @@ package switchover
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
+	"time"
 
 	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/fleet"
@@ -17,6 +19,7 @@ import (
 // stubHost is a Host whose methods a test can replace.
 type stubHost struct {
 	failover           string
+	stalled            atomic.Int64  // kingbus_failover_stalled
 	rejoin             func() string // may be nil
 	source             func() string
 	link               func() fleet.Link
@@ -55,7 +58,7 @@ func newStubHost(c *fakeCluster) *stubHost {
 func (h *stubHost) Source() string   { return h.source() }
 func (h *stubHost) Link() fleet.Link { return h.link() }
 func (h *stubHost) Variables() variable.Values {
-	v := variable.Values{Failover: h.failover}
+	v := variable.Values{Failover: h.failover, FailoverStalled: time.Duration(h.stalled.Load())}
 	if h.rejoin != nil {
 		v.Rejoin = h.rejoin()
 	}

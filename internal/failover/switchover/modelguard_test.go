@@ -19,7 +19,7 @@ func (w *world) guards(ctx context.Context) {
 	}
 	if !w.maria { // no node can tell a shutdown of MariaDB from a crash
 		scenes = append(scenes, w.stopWithoutLink, w.stopWhileWaiting, w.stopInHook, w.stopWithLink, w.stopUnseen)
-		scenes = append(scenes, w.lateFence, w.lockedLogins)
+		scenes = append(scenes, w.lateFence, w.lockedLogins, w.hangingDisk)
 	}
 	scenes = slices.Concat(scenes, w.portScenes(), w.emergencyScenes(), w.candidateScenes(), w.stopScenes())
 	for _, scene := range append(scenes, w.watchScenes()...) {

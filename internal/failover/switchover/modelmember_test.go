@@ -368,7 +368,7 @@ func (m *member) Status() stream.Status {
 		},
 	}
 	st.Node.Format, st.Rewinds = formats.Newest, history.Rewinds(m.settings.Values[history.RewoundKey])
-	st.SourceEnd.File = fileName(m.file)
+	st.SourceEnd.File, st.Node.Voter = fileName(m.file), true
 	if !m.cut {
 		st.Node.LeaderID = 1
 	}

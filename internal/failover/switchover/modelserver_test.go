@@ -229,9 +229,9 @@ func (m *machine) ignore(sql string) {
 func (m *machine) run(sql string) (columns []string, rows [][]string, err error) {
 	if strings.Contains(sql, "AS committing") {
 		if m.full && !m.waiting.IsEmpty() {
-			rows = [][]string{{"7", strconv.Itoa(int(time.Since(m.wrote).Seconds())), "1"}}
+			rows = [][]string{{"7", strconv.Itoa(int(time.Since(m.wrote).Seconds())), "1", m.waiting.Line()}}
 		}
-		return []string{"committing", "time", "rows"}, rows, nil
+		return []string{"committing", "time", "rows", "id"}, rows, nil
 	}
 	if done, columns, rows := m.runCopy(sql); done {
 		return columns, rows, nil

@@ -26,6 +26,7 @@ func TestStalledAndLocked(t *testing.T) {
 func testStalledUnasked(t *testing.T, login error) {
 	w := newWatched(t)
 	w.stop()
+	hostOf(w.r).stalled.Store(int64(stallAfter))
 	w.r.fleet.Dial = func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) {
 		return nil, login
 	}
@@ -40,6 +41,9 @@ func testStalledUnasked(t *testing.T, login error) {
 	elapse(stallAfter + 4*stallEvery)
 	if v := w.Verdict().Writes; !v.Stalled {
 		t.Errorf("with a link: %+v", v)
+	}
+	if sw := w.r.fleet.Now().Last(); sw != nil || w.Facts().Stall.Seen {
+		t.Errorf("failed logins count for failover-stalled: %+v", sw)
 	}
 	w.link.Store(&fleet.Link{}) // now the commits may wait for kingbus
 	elapse(2 * stallEvery)

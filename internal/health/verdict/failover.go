@@ -141,8 +141,8 @@ func obstacle(f Facts) (why, next string) {
 		return "replication from the source is stopped", "run `kingbus source start`"
 	case f.Emergency:
 		return unsettledEmergency, emergencyNext(f)
-	case f.Stalled:
-		return "the source still answers", stalledNext
+	case f.Stalled && stallObstacle(f) != "":
+		return stallObstacle(f), stalledNext
 	case f.AnswersAt != "" && !f.Linked:
 		why, next = Detour(f.AnswersAt)
 		return "the source is not lost, because " + why, next

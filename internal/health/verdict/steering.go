@@ -14,8 +14,11 @@ func (f Facts) LimitText() string {
 	return fmt.Sprintf("kingbus has reached its limit of %d failovers within the last hour", f.Limit)
 }
 
-// DelayText returns the end of a sentence that promises a failover, or "" if there is no Delay.
+// DelayText returns the end of a sentence that promises a failover, or "" if there is no delay.
 func (f Facts) DelayText() string {
+	if f.Stalled && f.Stall.Limit > 0 {
+		return ", once a commit has hung for " + f.Stall.Limit.String()
+	}
 	if f.Delay == 0 {
 		return ""
 	}

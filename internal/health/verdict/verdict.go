@@ -29,6 +29,7 @@ type Facts struct {
 	// Stalled means that the source answers, but that its commits make no progress. They do not wait for
 	// kingbus.
 	Stalled bool
+	Stall   Stall
 	// AnswersAt is the managed address of a source that answers there, although no node can follow it at
 	// its address in the settings. Otherwise it is "".
 	AnswersAt string

@@ -81,6 +81,7 @@ var samples = map[string]string{
 	"primary-networks":                "10.0.1.0/24",
 	"failover-limit":                  "3",
 	"rejoin":                          "rewind",
+	"failover-stalled":                "60s",
 	"failover-delay":                  "30s",
 	"acknowledge":                     "quorum+2",
 	"acknowledge-timeout":             "5s",

@@ -25,6 +25,14 @@ func steering() []Definition {
 			},
 		}, func(v *Values) *time.Duration { return &v.FailoverDelay }, 0, time.Hour),
 		duration(Definition{
+			Name: "kingbus_failover_stalled", Unit: "milliseconds", Max: uint64(24 * time.Hour / time.Millisecond),
+			Setting: Setting{
+				Key: "failover-stalled", Value: "DURATION", Default: "0", Before: "switch-hook",
+				Help: "with failover=auto, also replace a MySQL source with strict semi-sync in which a commit hangs " +
+					"for this long, and at least for 15 s; it must exceed your longest commit; 0 = never",
+			},
+		}, func(v *Values) *time.Duration { return &v.FailoverStalled }, 0, 24*time.Hour),
+		duration(Definition{
 			Name: "kingbus_replica_max_lag", Unit: "milliseconds", Max: uint64(24 * time.Hour / time.Millisecond),
 			Setting: Setting{
 				Key: "replica-max-lag", Value: "DURATION", Default: "0", Before: "switch-hook",

@@ -40,6 +40,8 @@ type Values struct {
 	FailoverLimit int
 	// FailoverDelay is how long the source must be lost at least before an automatic failover.
 	FailoverDelay time.Duration
+	// FailoverStalled is how long a commit must hang in the source before an automatic failover; 0 means never.
+	FailoverStalled time.Duration
 	// Failover is FailoverOff, FailoverFollow or FailoverAuto.
 	Failover string
 	// FailoverAcceptLoss allows an automatic failover that can lose confirmed commits.

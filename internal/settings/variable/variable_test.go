@@ -60,6 +60,7 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_failover_limit":                      sql.Uint(3),
 			"kingbus_rejoin":                              sql.String("clean"),
 			"kingbus_primary_networks":                    sql.String("10.0.1.0/24"),
+			"kingbus_failover_stalled":                    sql.Uint(60000),
 			"kingbus_failover_delay":                      sql.Uint(30000),
 			"kingbus_acknowledge_timeout":                 sql.Uint(1500),
 			"kingbus_acknowledge_on_timeout":              sql.String("hold"),
@@ -76,7 +77,7 @@ func set() (map[string]sql.Value, Values) {
 				Age: 2 * time.Hour, Bytes: 1 << 50, LongTerm: archive.LongTerm{Months: 12, Years: 7},
 			},
 			BackupOverdue: 2 * time.Hour, LeaderPlacement: PlacementNearSource,
-			SemiSync: acking.ModeOff,
+			SemiSync: acking.ModeOff, FailoverStalled: time.Minute,
 			Acknowledge: acking.ChainSettings{
 				Replicas: 2,
 				Timeout:  1500 * time.Millisecond,

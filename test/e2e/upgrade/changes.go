@@ -48,6 +48,7 @@ func clusterChanges() []Change {
 		{Command: "config set failover-limit=3 failover-delay=1s replica-max-lag=30s", Needs: 7},
 		{Command: "config set archive-retain-monthly=12 archive-retain-yearly=7 backup-overdue=8d", Needs: 8},
 		{Command: "config set leader-placement=near-source", Needs: 8},
+		{Command: "config set failover-stalled=10min", Needs: 9},
 		{Command: "source pause-failover 1h", Needs: 7},
 		{Command: "source resume-failover"},
 		{Command: "slot create a --user cdc --server-id 7 --from $FILE --max-size 1GiB --max-age 1h", Needs: 3},
