@@ -25,18 +25,22 @@ groups:
           runbook_url: "file:///usr/share/doc/kingbus/docs/outage.md"
           next_step: "kingbus status says why, and what to do"
       - alert: KingbusWritesUnsteady
-        # While the source loses packets, the verdict keeps changing. So the rule counts 40 bad seconds of 75.
+        # While the source loses packets, the verdict keeps changing, and the ports hold responses.
+        # So the rule counts 40 bad seconds of 75.
         # An unknown verdict is normal for a cluster that is stopped, or that never could tell.
         expr: >-
           count_over_time((
             count by (job) (kingbus_verdict_info{writes="blocked"} or kingbus_verdict_info{writes="unknown", loss="unknown"})
             > max by (job) (kingbus_cluster_voters) / 2
+            or sum by (job) (irate(kingbus_primary_responses_held_seconds_total[1m]))
+            > 0.5 * sum by (job) (irate(kingbus_primary_responses_held_total[1m]))
+            or max by (job) (kingbus_primary_responses_holding_seconds) > 1
           )[75s:5s]) >= 8
           and on (job) max_over_time(kingbus_verdict_info{writes="free"}[1d])
           unless on (job) kingbus_source_info{state=~"stopped.*"}
         labels: {severity: critical}
         annotations:
-          summary: "most of the time, applications cannot write, or kingbus cannot tell"
+          summary: "most of the time, writes crawl or fail, or kingbus cannot tell"
           runbook_url: "file:///usr/share/doc/kingbus/docs/outage.md#other-symptoms"
           next_step: "check the network and the load of the source; kingbus events shows the interruptions"
       - alert: KingbusCommitsUnprotected
