@@ -138,7 +138,7 @@ func (p *partial) heartbeatAt(pos uint64) (uint64, error) {
 	case p.filter.InTransaction(): // for a later position, MySQL would put a ROTATE into the transaction
 		return p.counted, nil
 	case p.counted > pos:
-		return pos, d.rotate(binlog.Position{File: d.at.file, Pos: pos})
+		return pos, d.rotate(binlog.Position{File: d.at.file, Pos: pos}, 0)
 	}
 	p.counted = 0
 	return pos, nil

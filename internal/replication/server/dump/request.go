@@ -76,7 +76,8 @@ type request struct {
 	// maria is set for a request by GTID of MariaDB. GTID is then true, too.
 	maria *mariaRequest
 	// withoutFlags: the client does not want events with one of these flags.
-	withoutFlags uint16
+	withoutFlags  uint16
+	keepsTableIDs bool // see Client.keepsTableIDs
 }
 
 // ownFormat reports whether format descriptions get the server id of kingbus. A replica with
@@ -97,6 +98,7 @@ func (c *Client) request(r Request) request {
 		annotate:    r.Flags&FlagAnnotate != 0 && !c.isMySQL(),
 		own:         c.Own,
 	}
+	out.keepsTableIDs = c.keepsTableIDs()
 	if c.WithoutSkipped {
 		out.withoutFlags = flagSkipReplication
 	}

@@ -104,6 +104,7 @@ func head(r catalogue.Reader) (format, previous []byte, err error) {
 // enter sends a fake ROTATE with the name of the next file. Its checksum algorithm is that of the
 // previous file.
 func (d *Dump) enter(at binlog.Position) error {
+	timestamp := d.rotateTime()
 	d.enterHistory(at.File)
 	d.at.file, d.at.pos, d.sentAt = at.File, at.Pos, time.Now()
 	d.at.next = binlog.Rotate{}
@@ -111,15 +112,15 @@ func (d *Dump) enter(at binlog.Position) error {
 	if d.req.isServer {
 		d.at.mode = strings.ToUpper(d.binlog.Status().Source.Variables["gtid_mode"])
 	}
-	return d.rotate(at)
+	return d.rotate(at, timestamp)
 }
 
 // rotate sends a fake ROTATE, which moves the client to a position.
-func (d *Dump) rotate(at binlog.Position) error {
+func (d *Dump) rotate(at binlog.Position, timestamp uint32) error {
 	if d.partial != nil {
 		d.partial.counted = 0
 	}
-	h := binlog.Header{ServerID: d.serverID, Flags: binlog.FlagArtificial}
+	h := binlog.Header{Timestamp: timestamp, ServerID: d.serverID, Flags: binlog.FlagArtificial}
 	d.scratch = binlog.AppendRotate(d.scratch[:0], h, binlog.Rotate{Position: at.Pos, Name: at.File}, d.at.checksum)
 	return d.write(uint64(len(d.scratch)), d.scratch, at.Pos, notInFile)
 }
