@@ -23,10 +23,11 @@ import (
 
 // trail is what the audit log collects about a session.
 type trail struct {
-	reads   *logging.Action // all forwarded reads; nil before the first one
-	dump    *logging.Action
-	served  bool        // the dump has begun to send
-	refusal *wire.Error // the last error that the client got
+	reads       *logging.Action // all forwarded reads; nil before the first one
+	dump        *logging.Action
+	served      bool        // the dump has begun to send
+	interrupted bool        // see dump.Outcome
+	refusal     *wire.Error // the last error that the client got
 }
 
 func (c *session) beginAction(name string) *logging.Action {
@@ -219,9 +220,12 @@ func (c *session) auditDump() (end func()) {
 		if sent := c.status().Sent; sent.File != "" {
 			c.trail.dump.Set("end", sent.String())
 		}
-		if c.trail.served {
+		switch {
+		case c.trail.interrupted:
+			c.endAction(c.trail.dump, logging.Interrupted)
+		case c.trail.served:
 			c.endAction(c.trail.dump, logging.OK)
-		} else {
+		default:
 			c.endAction(c.trail.dump, logging.Failed)
 		}
 	}

@@ -178,7 +178,8 @@ func (c *session) dump(ctx context.Context, client dump.Client, req dump.Request
 	if !d.LikeSource() {
 		c.server.endOlderDumps(c)
 	}
-	d.Serve(ctx)
+	outcome := d.Serve(ctx)
+	c.trail.refusal, c.trail.interrupted = outcome.Refusal, outcome.Interrupted
 }
 
 // endOlderDumps ends older dumps of the same replica. The replica has already closed their

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -94,7 +95,9 @@ type Dump struct {
 	busy     bool   // the write buffer is a large one
 	small    []byte // the other write buffer, meanwhile
 	sentAt   time.Time
-	wrote    bool // an event of the current chunk
+	wrote    bool   // an event of the current chunk
+	wroteTo  uint64 // the end of that event
+	outcome  Outcome
 	scratch  []byte
 
 	// header comes before each event: the status byte, and the header of each hook. headerEnds has
@@ -169,11 +172,20 @@ var (
 	errGone      = errors.New("the client has disconnected")
 )
 
+// Outcome says how a dump has ended. It is zero at the requested end, and if the client has disconnected.
+type Outcome struct {
+	// Refusal is the error that the client has got, or nil.
+	Refusal *wire.Error
+	// Interrupted means that this node has ended the dump without an error: for a KILL, a shutdown, or a
+	// client that does not read.
+	Interrupted bool
+}
+
 // Serve sends the binlog until the dump ends, tells the client why, and closes the connection. The
 // dump ends with ctx, at the latest. Meanwhile another goroutine reads from the connection, to
 // notice when the client disconnects. It sends no answers, because connectors send COM_PING only to
 // keep the connection alive.
-func (d *Dump) Serve(ctx context.Context) {
+func (d *Dump) Serve(ctx context.Context) Outcome {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	d.client.Conn.SetTimeouts(0, 0)
@@ -204,6 +216,10 @@ func (d *Dump) Serve(ctx context.Context) {
 	d.here().Info("dump ends", "cause", causeText(err))
 	d.client.Finish()
 	d.reportEnd(err)
+	for _, cause := range []error{ErrKilled, ErrKillQuery, ErrShutdown, stream.ErrClosed, os.ErrDeadlineExceeded} {
+		d.outcome.Interrupted = d.outcome.Interrupted || errors.Is(err, cause)
+	}
+	return d.outcome
 }
 
 func causeText(err error) string {
@@ -345,6 +361,7 @@ func (d *Dump) reportEnd(err error) {
 // refuse tells the client why the dump ends. It logs the first refusal, but not those of programs
 // that do not wait for more events.
 func (d *Dump) refuse(why *wire.Error) error {
+	d.outcome.Refusal = why
 	if d.req.Waits() {
 		final, reason := why.Code == wire.ErSourceFatalReadingBinlog, why.Message[:min(len(why.Message), maxErrorText)]
 		if first := d.client.Refused(reason, final); first {

@@ -209,6 +209,10 @@ func (d *Dump) chunk(c stream.Chunk) error {
 	for data := c.Data; len(data) > 0; {
 		n, err := d.event(data)
 		if err != nil {
+			if d.wrote { // the client gets the events before the error
+				d.progress.Sent = binlog.Position{File: d.at.file, Pos: d.wroteTo}
+				d.report(d.progress)
+			}
 			return err
 		}
 		data = data[n:]
@@ -474,7 +478,7 @@ func (d *Dump) write(length uint64, ev []byte, end uint64, of binlog.EventType) 
 	if _, err := d.client.Conn.Write(ev); err != nil {
 		return err
 	}
-	d.wrote = true
+	d.wrote, d.wroteTo = true, end
 	if uint64(len(ev)) == length {
 		return d.observeSent()
 	}
