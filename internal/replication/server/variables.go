@@ -221,11 +221,13 @@ func (s *Server) ownVariables(src stream.Source) []sql.Variable {
 			list = append(list, number("rpl_semi_sync_"+name+"_trace_level", func() uint64 { return 32 }))
 		}
 	}
-	if src.Version == "" {
-		list = append(
-			list, fixed("binlog_format", "ROW"), fixed("binlog_checksum", "CRC32"),
-			fixed("binlog_row_image", "FULL"), number("lower_case_table_names", func() uint64 { return 0 }),
-		)
+	for _, v := range []sql.Variable{ // drivers read these before there is a source
+		fixed("binlog_format", "ROW"), fixed("binlog_checksum", "CRC32"),
+		fixed("binlog_row_image", "FULL"), number("lower_case_table_names", func() uint64 { return 0 }),
+	} {
+		if src.Version == "" && src.Variables[v.Name] == "" { // a recovery can know the value, but no version
+			list = append(list, v)
+		}
 	}
 	return list
 }

@@ -10,6 +10,7 @@
 package tablefilter
 
 import (
+	"errors"
 	"fmt"
 
 	"kingbus/internal/base/budget"
@@ -37,6 +38,9 @@ const (
 	ErrNoMap Refusal = "has rows whose table is named before the requested position. " +
 		"Start at the beginning of the transaction"
 )
+
+// ErrCase means that an event cannot be filtered until the source's lower_case_table_names is known.
+var ErrCase = errors.New("a name differs from a table grant only in case")
 
 // Output gets the events that the filter has changed, created or held back. It must not keep the bytes.
 type Output interface {
@@ -94,6 +98,9 @@ func (f *Filter) Format(d binlog.FormatDescription) {
 	f.opening.drop()
 	f.endTransaction()
 }
+
+// SetGrants replaces Config.Grants. Call it only between transactions.
+func (f *Filter) SetGrants(g Grants) { f.cfg.Grants = g }
 
 // InTransaction reports whether a transaction with a GTID event is open.
 func (f *Filter) InTransaction() bool { return len(f.first) > 0 }

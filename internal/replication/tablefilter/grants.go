@@ -10,6 +10,8 @@ import (
 type Grants struct {
 	databases  map[string]map[string]bool // the table "" stands for all
 	ignoreCase bool
+	// folded is the other reading of the grants while it is unknown whether case matters. Otherwise, it is nil.
+	folded *Grants
 }
 
 // NewGrants returns the grants on some tables. ignoreCase is true unless lower_case_table_names is 0.
@@ -17,7 +19,7 @@ type Grants struct {
 // A grant on a table includes the copies that gh-ost, pt-online-schema-change and `restore table` fill, and
 // then give its name.
 func NewGrants(tables []scan.Name, ignoreCase bool) Grants {
-	g := Grants{map[string]map[string]bool{}, ignoreCase}
+	g := Grants{databases: map[string]map[string]bool{}, ignoreCase: ignoreCase}
 	for _, n := range tables {
 		database, table := g.fold(n.Schema), g.fold(n.Table)
 		if g.databases[database] == nil {
@@ -28,6 +30,17 @@ func NewGrants(tables []scan.Name, ignoreCase bool) Grants {
 		}
 	}
 	return g
+}
+
+// GrantsAt returns the grants at a source with a value of lower_case_table_names. If the value is "", the filter
+// returns ErrCase at the first event that depends on it.
+func GrantsAt(tables []scan.Name, lowerCaseTableNames string) Grants {
+	if lowerCaseTableNames != "" {
+		return NewGrants(tables, lowerCaseTableNames != "0")
+	}
+	exact, folded := NewGrants(tables, false), NewGrants(tables, true)
+	exact.folded = &folded
+	return exact
 }
 
 func (g Grants) fold(name string) string {

@@ -58,10 +58,13 @@ func (f *Filter) tableMap(h *binlog.Header, head []byte) error {
 	schema := r.Bytes(r.Uint(1))
 	r.Bytes(1)
 	table := r.Bytes(r.Uint(1))
-	s, granted := &f.rows, f.cfg.Grants.Rows(scan.Name{Schema: string(schema), Table: string(table)})
-	switch {
+	name := scan.Name{Schema: string(schema), Table: string(table)}
+	s, granted := &f.rows, f.cfg.Grants.Rows(name)
+	switch folded := f.cfg.Grants.folded; {
 	case r.Bad:
 		return tooShort(h)
+	case folded != nil && folded.Rows(name) != granted:
+		return ErrCase
 	case len(s.tables) == maxTables, granted && len(s.maps)+int(h.Length) > maxMaps:
 		return ErrUnknown
 	case !granted:

@@ -2,6 +2,7 @@ package tablefilter
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 
 	"kingbus/internal/mysql/binlog"
@@ -46,6 +47,11 @@ func (f *Filter) statement(h *binlog.Header, ev []byte, q *binlog.Query) (pass b
 	}
 	s := scan.StatementOf(q, f.server)
 	v, err := f.cfg.Grants.judge(&s)
+	if folded := f.cfg.Grants.folded; folded != nil {
+		if other, otherErr := folded.judge(&s); other.hidden != v.hidden || !errors.Is(otherErr, err) {
+			return false, ErrCase
+		}
+	}
 	switch {
 	case err != nil:
 		return false, err

@@ -27,7 +27,7 @@ type State struct {
 	// may not have File yet. It may also have later files, which the State says nothing about.
 	File   string `json:"file,omitempty"`
 	Source Source `json:"source"`
-	// Variables are gtid_mode of the source, and kingbus's notes about the source.
+	// Variables are those of the source that say how to read its binlog, and kingbus's notes about the source.
 	Variables map[string]string `json:"variables,omitempty"`
 	// SourceNames reports that the files up to File have the names and positions of that source.
 	SourceNames bool `json:"source_names"`

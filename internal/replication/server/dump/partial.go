@@ -16,6 +16,9 @@ var (
 	errRegranted  = wire.Errorf(wire.ErServerShutdown, "kingbus: the table grants have changed; connect again")
 	errFilterFull = wire.Errorf(wire.ErServerShutdown,
 		"kingbus: this node has no memory left to filter a transaction; use another node, or increase --memory-limit")
+	errCaseUnknown = wire.Errorf(wire.ErServerShutdown, "kingbus: %v, and the source's lower_case_table_names is "+
+		"unknown; connect again when kingbus has reached the source, or add a grant with the binlog's spelling",
+		tablefilter.ErrCase)
 )
 
 func (c *Client) partial() bool { return len(c.Tables) > 0 }
@@ -47,12 +50,21 @@ type partial struct {
 
 func newPartial(d *Dump) *partial {
 	p := &partial{d: d, flushed: time.Now()}
-	names := d.binlog.Brief().Source.Variables["lower_case_table_names"]
 	p.filter = tablefilter.New(tablefilter.Config{
-		Grants:     tablefilter.NewGrants(d.client.Tables, names == "1" || names == "2"),
+		Grants:     p.grants(),
 		ByPosition: !d.req.GTID, Memory: d.client.Memory.Hold(budget.Dumps), Output: p,
 	})
 	return p
+}
+
+func (p *partial) grants() tablefilter.Grants {
+	return tablefilter.GrantsAt(p.d.client.Tables, p.d.binlog.Brief().Source.Variables["lower_case_table_names"])
+}
+
+// format begins a file, which another source may have written.
+func (p *partial) format(f binlog.FormatDescription) {
+	p.filter.SetGrants(p.grants())
+	p.filter.Format(f)
 }
 
 // event is tablefilter.Filter.Event.
@@ -104,6 +116,8 @@ func (p *partial) explain(err error) error {
 	switch {
 	case errors.As(err, &exceeded):
 		return errFilterFull
+	case errors.Is(err, tablefilter.ErrCase):
+		return errCaseUnknown
 	case !errors.As(err, &refusal):
 		return err
 	}

@@ -140,7 +140,7 @@ func (d *Dump) format(ev []byte, partial bool) error {
 	}
 	d.at.checksum, d.at.types = f.Checksum, f.Types()
 	if d.partial != nil {
-		d.partial.filter.Format(f)
+		d.partial.format(f)
 	}
 	d.scratch = append(d.scratch[:0], ev...)
 	ev = d.scratch

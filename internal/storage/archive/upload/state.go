@@ -31,6 +31,14 @@ func publicSettings() []string {
 	}
 }
 
+// publicVariables are the variables of the source that archive.State has. A recovered cluster and its clients
+// read them before the source is reached, and would take a missing one for its default.
+var publicVariables = []string{
+	"gtid_mode", "lower_case_table_names", "log_slave_updates", "binlog_format", "binlog_row_image",
+	"binlog_row_metadata", "character_set_server", "collation_server", "sql_mode", "time_zone", "system_time_zone",
+	"show_gipk_in_create_table_and_information_schema",
+}
+
 // stateTask is the memory of storeState.
 type stateTask struct {
 	busy   chan struct{} // has a value during storeState
@@ -162,7 +170,7 @@ func stateOf(st stream.Status, settings meta.Settings) archive.State {
 		state.Source = archive.Source{UUID: st.Source.UUID, ServerID: st.Source.ServerID, Version: st.Source.Version}
 	}
 	for name, value := range st.Source.Variables {
-		if name == "gtid_mode" || strings.HasPrefix(name, stream.NotePrefix) {
+		if slices.Contains(publicVariables, name) || strings.HasPrefix(name, stream.NotePrefix) {
 			state.Variables[name] = value
 		}
 	}
