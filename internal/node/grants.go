@@ -60,3 +60,8 @@ func (n *Node) inspectGrants(ctx context.Context) (found check.Grants) {
 	logins.Wait()
 	return found
 }
+
+func (n *Node) hiddenStatementTables() account.TableGrants {
+	tables, _ := account.ParseTableGrants(n.variables.Values().HiddenStatementTables) // package variable has checked it
+	return tables
+}

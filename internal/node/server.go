@@ -76,8 +76,9 @@ func (n *Node) startServer() error {
 		Status:          n.statusVariables,
 		Replication:     n.replication,
 
-		Memory:             n.memory,
-		MaxUserConnections: n.cfg.MaxUserConnections,
+		Memory:                n.memory,
+		MaxUserConnections:    n.cfg.MaxUserConnections,
+		HiddenStatementTables: n.hiddenStatementTables,
 	})
 	if err != nil {
 		return err

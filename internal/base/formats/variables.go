@@ -47,5 +47,6 @@ func Variables() []Variable {
 		{Name: "kingbus_rejoin", Since: 7, Later: map[string]uint16{"rebuild": Healing}},
 		{Name: "kingbus_primary_networks", Since: 8},
 		{Name: "kingbus_leader_placement", Since: 8},
+		{Name: "kingbus_hidden_statement_tables", Since: 9},
 	}
 }

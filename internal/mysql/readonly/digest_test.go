@@ -45,7 +45,7 @@ func suspicious(digest string) string {
 		return found
 	}
 	for _, call := range functionCall.FindAllStringSubmatch(digest, -1) {
-		if call[1] == ". " || !harmless(strings.ToUpper(call[2]), lexer.Dialect{}) {
+		if call[1] == ". " || !Harmless(strings.ToUpper(call[2]), lexer.Dialect{}) {
 			return call[0]
 		}
 	}

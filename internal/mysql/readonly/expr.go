@@ -254,7 +254,7 @@ func (r *reader) unit() bool {
 // call reads a function call. Its name is the current word.
 func (r *reader) call() {
 	name := strings.ToUpper(r.Tok().Text)
-	if !harmless(name, r.dialect) {
+	if !Harmless(name, r.dialect) {
 		r.refuse("calls of %s: only functions of the server that change nothing", short(name))
 	}
 	r.Next()

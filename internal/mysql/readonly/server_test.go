@@ -148,7 +148,7 @@ func TestHarmlessFunctions(t *testing.T) {
 			known := 0
 			for _, list := range harmlessFunctions {
 				for name := range list.names {
-					if !harmless(name, d) {
+					if !Harmless(name, d) {
 						continue
 					}
 					known++

@@ -78,9 +78,9 @@ var harmlessFunctions = []struct {
 		FROM_VECTOR STRING_TO_VECTOR TO_VECTOR VECTOR_DIM VECTOR_TO_STRING`)},
 }
 
-// harmless reports whether a built-in function of the server changes nothing. The name is in upper
-// case.
-func harmless(name string, d lexer.Dialect) bool {
+// Harmless reports whether a name is that of a built-in function of the server that changes nothing. The
+// name is in upper case.
+func Harmless(name string, d lexer.Dialect) bool {
 	version, maria := d.Version()
 	for _, f := range harmlessFunctions {
 		if f.names[name] {

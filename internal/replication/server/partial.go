@@ -25,9 +25,7 @@ func (c *session) mayDump() (account.TableGrants, error) {
 // limited returns the client of a dump with some table grants. A whole dump has none, and ends if it gets some.
 func (c *session) limited(tables account.TableGrants) dump.Client {
 	client := c.replica()
-	for _, g := range tables {
-		client.Tables = append(client.Tables, scan.Name{Schema: g.Database, Table: g.Table})
-	}
+	client.Tables = tableNames(tables)
 	if users := c.server.cfg.Users; users != nil {
 		var seen *account.Table
 		client.Regranted = func() bool {
@@ -37,6 +35,21 @@ func (c *session) limited(tables account.TableGrants) dump.Client {
 		}
 	}
 	return client
+}
+
+func tableNames(tables account.TableGrants) (names []scan.Name) {
+	for _, g := range tables {
+		names = append(names, scan.Name{Schema: g.Database, Table: g.Table})
+	}
+	return names
+}
+
+// harmlessTables implements dump.Config.Harmless.
+func (s *Server) harmlessTables() []scan.Name {
+	if s.cfg.HiddenStatementTables == nil {
+		return nil
+	}
+	return tableNames(s.cfg.HiddenStatementTables())
 }
 
 // mayListEvents is may for SHOW BINLOG EVENTS. Table grants allow only the format description of a file, with

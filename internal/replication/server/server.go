@@ -51,6 +51,8 @@ type Config struct {
 	Source func(ctx context.Context) (stream.SourceNow, error)
 	// Promotes is dump.Config.Promotes.
 	Promotes func(uuid string) bool
+	// HiddenStatementTables returns the setting hidden-statement-tables. It may be nil.
+	HiddenStatementTables func() account.TableGrants
 	// AdmitPartial is dump.Config.AdmitPartial.
 	AdmitPartial func(context.Context, hook.Claim) (holds func() bool, _ error)
 	// Vouch refuses a time for which the source may lack transactions: see source.Witness. It may be nil.
@@ -261,7 +263,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.dumps = dump.NewServer(dump.Config{
 		Binlog: cfg.Stream, CatchUp: dumpWait, Source: cfg.Source, Refusal: s.refusal, LostSlot: s.lostSlot,
-		Hooks: cfg.Hooks.Transmit, Promotes: cfg.Promotes, AdmitPartial: cfg.AdmitPartial,
+		Hooks: cfg.Hooks.Transmit, Promotes: cfg.Promotes, AdmitPartial: cfg.AdmitPartial, Harmless: s.harmlessTables,
 	})
 	s.mu.listeners = map[net.Listener]struct{}{}
 	s.mu.sessions = map[uint32]*session{}

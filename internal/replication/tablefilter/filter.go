@@ -30,10 +30,12 @@ const orSkip = "a new snapshot, or skip the transaction if it has changed no gra
 
 // The refusals.
 const (
-	ErrStatement Refusal = "changes rows in statement format. Set binlog_format=ROW at the source. Then take " + orSkip
-	ErrMoved     Refusal = "moves the rows of a hidden table into a granted one. Take a new snapshot"
-	ErrUnknown   Refusal = "has a statement or an event that is unknown or too long. Take " + orSkip
-	ErrPacked    Refusal = "is compressed, so its events have no positions. Request the binlog by GTID, " +
+	ErrStatement Refusal = "changes rows in statement format. If it writes only a hidden table without triggers, " +
+		"add that to the setting hidden-statement-tables, and connect again. Otherwise, set binlog_format=ROW at " +
+		"the source and in its sessions. Then take " + orSkip
+	ErrMoved   Refusal = "moves the rows of a hidden table into a granted one. Take a new snapshot"
+	ErrUnknown Refusal = "has a statement or an event that is unknown or too long. Take " + orSkip
+	ErrPacked  Refusal = "is compressed, so its events have no positions. Request the binlog by GTID, " +
 		"or set binlog_transaction_compression=OFF at the source and take a new snapshot"
 	ErrNoMap Refusal = "has rows whose table is named before the requested position. " +
 		"Start at the beginning of the transaction"
@@ -53,6 +55,9 @@ type Output interface {
 // Config describes a client.
 type Config struct {
 	Grants Grants
+	// Harmless returns the tables whose statements change no other table, as the operator has declared. It may
+	// be nil.
+	Harmless func() []scan.Name
 	// ByPosition means that the client resumes at a position, and not by GTID.
 	ByPosition bool
 	Memory     budget.Hold

@@ -46,9 +46,10 @@ func (f *Filter) statement(h *binlog.Header, ev []byte, q *binlog.Query) (pass b
 		return false, err
 	}
 	s := scan.StatementOf(q, f.server)
-	v, err := f.cfg.Grants.judge(&s)
+	v, err := f.cfg.Grants.judge(&s, f.cfg.Harmless)
 	if folded := f.cfg.Grants.folded; folded != nil {
-		if other, otherErr := folded.judge(&s); other.hidden != v.hidden || !errors.Is(otherErr, err) {
+		other, otherErr := folded.judge(&s, f.cfg.Harmless)
+		if other.hidden != v.hidden || !errors.Is(otherErr, err) {
 			return false, ErrCase
 		}
 	}
@@ -71,10 +72,11 @@ type verdict struct {
 	logins []lexer.Token // strings that are left out
 }
 
-func (g Grants) judge(s *scan.Statement) (verdict, error) {
+func (g Grants) judge(s *scan.Statement, harmless func() []scan.Name) (verdict, error) {
 	e, c := s.Effect(), s.Contents()
 	visible := false
 	switch {
+	case e.Kind.ChangesRows() && g.changesOnlyHidden(s, harmless):
 	case e.Kind.ChangesRows(), c.Query: // its triggers and functions can change any table
 		return verdict{}, ErrStatement
 	case c.Unknown:
@@ -94,6 +96,18 @@ func (g Grants) judge(s *scan.Statement) (verdict, error) {
 		return verdict{}, ErrUnknown
 	}
 	return verdict{!visible, slices.Concat(e.Tables, c.Like), c.Logins}, nil
+}
+
+// changesOnlyHidden reports whether a change in statement format is known to write only a hidden table. Servers
+// allow no triggers in the database mysql.
+func (g Grants) changesOnlyHidden(s *scan.Statement, harmless func() []scan.Name) bool {
+	target, ok := s.SoleTarget()
+	if !ok || g.Rows(target) {
+		return false
+	}
+	return g.fold(target.Schema) == "mysql" || harmless != nil && slices.ContainsFunc(harmless(), func(n scan.Name) bool {
+		return g.fold(n.Schema) == g.fold(target.Schema) && g.fold(n.Table) == g.fold(target.Table)
+	})
 }
 
 // show sends a statement without its logins. Underscores replace the names of hidden databases around it.

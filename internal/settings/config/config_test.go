@@ -126,6 +126,7 @@ var samples = map[string]string{
 	"archive-retain-size":             "10TB",
 	"archive-retain-monthly":          "12",
 	"archive-retain-yearly":           "7",
+	"hidden-statement-tables":         "ops.beat",
 	"leader-placement":                "near-source",
 	"backup-overdue":                  "8d",
 	"log-format":                      "json",

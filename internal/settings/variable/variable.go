@@ -49,6 +49,8 @@ type Values struct {
 	// ReadsFrom is host:port of the server to which kingbus forwards reads. If it is empty, this is
 	// the source.
 	ReadsFrom string
+	// HiddenStatementTables is a list of tables for account.ParseTableGrants.
+	HiddenStatementTables string
 	// Rejoin is RejoinOff, RejoinClean, RejoinRewind or RejoinRebuild.
 	Rejoin string
 	// LeaderPlacement is PlacementOff or PlacementNearSource.
@@ -100,7 +102,7 @@ const (
 // Definitions returns all variables.
 func Definitions() []Definition {
 	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(),
-		failover(), steering(), rejoin(), placement(), reads(), networks())
+		failover(), steering(), rejoin(), placement(), reads(), networks(), hiddenStatements())
 }
 
 // retention returns the variables that define which binlog files are removed.

@@ -58,6 +58,7 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_acknowledge":                         sql.String("quorum+2"),
 			"kingbus_replica_max_lag":                     sql.Uint(60000),
 			"kingbus_failover_limit":                      sql.Uint(3),
+			"kingbus_hidden_statement_tables":             sql.String("ops.beat"),
 			"kingbus_rejoin":                              sql.String("clean"),
 			"kingbus_primary_networks":                    sql.String("10.0.1.0/24"),
 			"kingbus_failover_stalled":                    sql.Uint(60000),
@@ -76,7 +77,7 @@ func set() (map[string]sql.Value, Values) {
 			Archive: archive.Retention{
 				Age: 2 * time.Hour, Bytes: 1 << 50, LongTerm: archive.LongTerm{Months: 12, Years: 7},
 			},
-			BackupOverdue: 2 * time.Hour, LeaderPlacement: PlacementNearSource,
+			BackupOverdue: 2 * time.Hour, LeaderPlacement: PlacementNearSource, HiddenStatementTables: "ops.beat",
 			SemiSync: acking.ModeOff, FailoverStalled: time.Minute,
 			Acknowledge: acking.ChainSettings{
 				Replicas: 2,

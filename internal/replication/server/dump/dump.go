@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/raftlog/segment"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/history"
+	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
 
@@ -54,7 +55,9 @@ type Config struct {
 	// AdmitPartial is called before the first event for a client with table grants. The dump ends after an error,
 	// and when holds returns false. It may be nil.
 	AdmitPartial func(context.Context, hook.Claim) (holds func() bool, _ error)
-	Hooks        []hook.Transmit
+	// Harmless is tablefilter.Config.Harmless.
+	Harmless func() []scan.Name
+	Hooks    []hook.Transmit
 }
 
 // Server serves dumps.

@@ -51,7 +51,7 @@ type partial struct {
 func newPartial(d *Dump) *partial {
 	p := &partial{d: d, flushed: time.Now()}
 	p.filter = tablefilter.New(tablefilter.Config{
-		Grants:     p.grants(),
+		Grants: p.grants(), Harmless: d.server.cfg.Harmless,
 		ByPosition: !d.req.GTID, Memory: d.client.Memory.Hold(budget.Dumps), Output: p,
 	})
 	return p
