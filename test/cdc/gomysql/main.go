@@ -68,6 +68,9 @@ func run() error {
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	cfg.Dump.ExecutionPath = os.Getenv("CDC_MYSQLDUMP") // if it is empty, there is no dump
 	cfg.Dump.Databases = strings.Fields(os.Getenv("CDC_DATABASES"))
+	for _, database := range strings.Fields(os.Getenv("CDC_ONLY")) {
+		cfg.IncludeTableRegex = append(cfg.IncludeTableRegex, "^"+database+"[.]")
+	}
 	c, err := canal.NewCanal(cfg)
 	if err != nil {
 		return err

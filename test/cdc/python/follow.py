@@ -36,6 +36,7 @@ def main():
         server_id=int(os.environ["CDC_SERVER_ID"]),
         blocking=True,
         only_events=[QueryEvent, WriteRowsEvent, UpdateRowsEvent, DeleteRowsEvent],
+        only_schemas=os.environ.get("CDC_ONLY", "").split() or None,
         **start(),
     )
     for event in stream:

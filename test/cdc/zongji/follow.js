@@ -3,6 +3,7 @@
 const { default: ZongJi } = await import(process.argv[2]);
 
 const [file, position] = process.env.CDC_POSITION.split(":");
+const only = process.env.CDC_ONLY?.split(" ");
 const zongji = new ZongJi({
   host: "127.0.0.1",
   port: Number(process.env.CDC_PORT),
@@ -18,6 +19,10 @@ zongji.on("error", (error) => {
 
 zongji.on("binlog", (event) => {
   const name = event.getEventName();
+  if (name === "rotate") {
+    zongji.tableMap = {}; // as in docs/cdc/libraries.md
+    return;
+  }
   if (name === "tablemap") {
     return;
   }
@@ -36,7 +41,8 @@ zongji.start({
   serverId: Number(process.env.CDC_SERVER_ID),
   filename: file,
   position: Number(position),
-  includeEvents: ["tablemap", "writerows", "updaterows", "deleterows", "query"],
+  includeEvents: ["rotate", "tablemap", "writerows", "updaterows", "deleterows", "query"],
+  includeSchema: only && Object.fromEntries(only.map((database) => [database, true])),
 });
 
 process.stdin.on("end", () => process.exit(0)).resume();

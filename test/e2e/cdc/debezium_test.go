@@ -149,24 +149,14 @@ func TestCDCNewSource(t *testing.T) {
 	t.Parallel()
 	cdctest.JavaClients.Build(t)
 	r := newCDCRig(t, mysqltest.Options{Name: "first"}, 1)
-	first, node := r.src, r.c.Nodes["n1"]
-	second := rig.StartSource(t, r.dir, mysqltest.Options{Name: "second", Args: []string{"--log-bin=other-bin"}})
-	rig.ReadsAccounts(t, r.dir, second)
-	node.Follow(t.Context(), second, "SOURCE_AUTO_POSITION=1")
+	node, replace := r.c.Nodes["n1"], r.addSpare()
 	command := r.debezium(map[string]string{"snapshot.mode": "initial"})(target{node.MySQLPort, r.dir, 1000})
 	f := startFollower(t, r.dir, "debezium", command)
 	f.await(lastRow)
 	r.exec(changes[0])
 	f.await(r.mark())
 
-	rig.AwaitCaughtUp(t, second, first)
-	rig.Execute(t, second, "STOP REPLICA; RESET REPLICA ALL")
-	node.Insist("source", "stop")
-	node.Insist("source", "change", "--host=127.0.0.1", "--port", strconv.Itoa(second.Port), "--user=repl",
-		"--password-file", rig.PasswordFile(t, r.dir))
-	node.Insist("source", "start")
-	first.Kill()
-	r.src = second
+	replace()
 	r.exec(changes[1])
 	f.await(r.mark())
 	records := f.stop()
@@ -182,4 +172,22 @@ func TestCDCNewSource(t *testing.T) {
 		}
 	}
 	rig.Wants(t, all, `"city":"Rome"`, `"what":"käse"`, `"remark":"remarked"`)
+}
+
+// addSpare starts a replica. The returned function makes it the source, and kills the old one.
+func (r *cdcRig) addSpare(args ...string) (replace func()) {
+	t, first, node := r.t, r.src, r.c.Nodes["n1"]
+	second := rig.StartSource(t, r.dir, mysqltest.Options{Name: "second", Args: append(args, "--log-bin=other-bin")})
+	rig.ReadsAccounts(t, r.dir, second)
+	node.Follow(t.Context(), second, "SOURCE_AUTO_POSITION=1")
+	return func() {
+		rig.AwaitCaughtUp(t, second, first)
+		rig.Execute(t, second, "STOP REPLICA; RESET REPLICA ALL")
+		node.Insist("source", "stop")
+		node.Insist("source", "change", "--host=127.0.0.1", "--port", strconv.Itoa(second.Port), "--user=repl",
+			"--password-file", rig.PasswordFile(t, r.dir))
+		node.Insist("source", "start")
+		first.Kill()
+		r.src = second
+	}
 }
