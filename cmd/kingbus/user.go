@@ -197,6 +197,9 @@ func userSubcommand(p process, cmd *cobra.Command, did string,
 		if err != nil {
 			return "", err
 		}
+		if requested.Tables != nil {
+			c.warnOfGrants(ctx, p.stderr, user, host)
+		}
 		return strings.TrimSpace(done + "\n" + loginAdvice(ctx, c, requested, user, host)), nil
 	})
 }

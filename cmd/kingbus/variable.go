@@ -56,6 +56,7 @@ how many.`,
 			fmt.Fprintln(p.stderr, "warning:", doubt)
 		}
 		c.warnOfExpiring(ctx, p.stderr, before)
+		c.warnOfNetworks(ctx, p.stderr, set["kingbus_primary_networks"])
 		if slices.ContainsFunc(names, func(name string) bool { return strings.Contains(name, "failover") }) {
 			c.warnOfFailover(ctx, p.stderr)
 		}

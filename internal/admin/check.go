@@ -17,7 +17,11 @@ func (s *Server) check(r *http.Request) (check.Report, error) {
 	if err != nil {
 		return check.Report{}, err
 	}
-	c := s.clusterOf(s.snapshot()) // after the inspection, which can take seconds
+	st := s.snapshot() // after the inspection, which can take seconds
+	c := s.clusterOf(st)
+	if len(s.tableGrants()) > 0 {
+		c.Stopped = stoppedByFilter(s.reports(st))
+	}
 	c.Source, c.Servers = servers.Source.Address, servers
 	return check.OfCluster(c), nil
 }

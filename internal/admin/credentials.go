@@ -25,6 +25,8 @@ type Credentials interface {
 	Uses(user string) bool
 	// ReadsSQL asks the source, and returns the statements that create the login of an account there.
 	ReadsSQL(ctx context.Context, a account.Account) ([]string, error)
+	// Unmatched asks the source, and returns the grants that match no table there.
+	Unmatched(ctx context.Context, grants account.TableGrants) (account.TableGrants, error)
 	// Rotating returns the users whose rotation has begun and not ended, as far as this node knows.
 	Rotating() []string
 	// AdvanceRotation stores a stage of a rotation, all or nothing.

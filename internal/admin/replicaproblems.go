@@ -86,11 +86,40 @@ func (p problems) followsServer(name string) {
 
 // refusals adds one problem for each refused replica, however many nodes it has tried.
 func (p *problems) refusals(t api.Topology, reports map[string]NodeReport) {
-	type refused struct {
-		server.TurnedAway // the newest refusal
-		nodes             []string
+	for _, r := range refusedClients(reports) {
+		name := serverOf(t.Servers, r.UUID, r.ServerID)
+		p.add(r.finding(name))
+		p.followsServer(name)
 	}
-	all := map[string]refused{}
+}
+
+// stoppedByFilter returns a finding for each client that has stopped because of its table grants, and that no
+// node serves now.
+func stoppedByFilter(reports map[string]NodeReport) (found []health.Finding) {
+	var readers []api.Reader
+	for _, report := range reports {
+		readers = append(readers, report.Readers...)
+	}
+	for _, r := range refusedClients(reports) {
+		same := func(other api.Reader) bool { return other.UUID == r.UUID && other.ServerID == r.ServerID }
+		if r.ByGrants && !slices.ContainsFunc(readers, same) {
+			f := r.finding("")
+			f.Name += fmt.Sprintf(" (server id %d)", r.ServerID)
+			f.Goals, f.Next = []health.Goal{health.CDC}, "do what the error says, and start the client again"
+			found = append(found, f)
+		}
+	}
+	return found
+}
+
+// refusedClient is a client that some nodes have refused.
+type refusedClient struct {
+	server.TurnedAway // the newest refusal
+	nodes             []string
+}
+
+func refusedClients(reports map[string]NodeReport) (list []refusedClient) {
+	all := map[string]refusedClient{}
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
 		for _, r := range reports[node].TurnedAway {
 			host, _, _ := net.SplitHostPort(r.Address) // without a host, the other parts tell clients apart
@@ -99,19 +128,22 @@ func (p *problems) refusals(t api.Topology, reports map[string]NodeReport) {
 			if before.Last.After(r.Last) {
 				r = before.TurnedAway
 			}
-			all[key] = refused{r, append(before.nodes, node)}
+			all[key] = refusedClient{r, append(before.nodes, node)}
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(all)) {
-		r := all[key]
-		nodes := strings.Join(slices.Compact(r.nodes), ", ")
-		f := health.Finding{ID: "replica_refused", Text: "it is refused by " + nodes + ", and reconnects: "}
-		if r.Final {
-			f = health.Finding{ID: "replica_stopped", Text: "it was stopped by " + nodes + " with error 1236: "}
-		}
-		name := serverOf(t.Servers, r.UUID, r.ServerID)
-		f.About, f.Name, f.Text = health.AboutReplica, cmp.Or(name, r.ReportHost, r.Address), f.Text+r.Reason
-		p.add(f)
-		p.followsServer(name)
+		list = append(list, all[key])
 	}
+	return list
+}
+
+// finding describes the refusal. name is that of the managed server that the client is, or "".
+func (r refusedClient) finding(name string) health.Finding {
+	nodes := strings.Join(slices.Compact(r.nodes), ", ")
+	f := health.Finding{ID: "replica_refused", Text: "it is refused by " + nodes + ", and reconnects: "}
+	if r.Final {
+		f = health.Finding{ID: "replica_stopped", Text: "it was stopped by " + nodes + " with error 1236: "}
+	}
+	f.About, f.Name, f.Text = health.AboutReplica, cmp.Or(name, r.ReportHost, r.Address), f.Text+r.Reason
+	return f
 }

@@ -150,6 +150,7 @@ func (s *Server) settingRoutes() []route {
 		serveChange(s, api.OpCreateUser, s.addUser),
 		serveChange(s, api.OpChangeUser, s.changeUser),
 		s.serveAction(api.OpDropUser, s.dropUser),
+		serveRead(s, api.OpCheckGrants, s.checkGrants),
 		serveExchange(s, api.OpReadsSQL, s.readsSQL),
 	}
 }

@@ -80,6 +80,23 @@ func (s *Server) readsSQL(ctx context.Context, r *http.Request, _ api.None) (out
 	return out, "read the MySQL login of account " + a.Name(), nil
 }
 
+func (s *Server) checkGrants(r *http.Request) (out api.GrantsCheck, _ error) {
+	user, host := r.PathValue("user"), strings.ToLower(r.PathValue("host"))
+	a, there := s.cfg.Users.Table().Get(user, host)
+	if !there {
+		return out, noAccount(user, host)
+	}
+	if !a.Partial() || s.cfg.Logins == nil {
+		return out, nil
+	}
+	unmatched, err := s.cfg.Logins.Unmatched(r.Context(), a.Tables)
+	if err != nil {
+		out.Unknown = err.Error()
+	}
+	out.Unmatched = unmatched.Strings()
+	return out, nil
+}
+
 // tableGrants returns the accounts with table grants.
 func (s *Server) tableGrants() (all []api.User) {
 	for _, a := range s.cfg.Users.Table().All() {

@@ -35,10 +35,10 @@ func (c credentials) ReadsSQL(ctx context.Context, a account.Account) (statement
 func (n *Node) inspectGrants(ctx context.Context) (found check.Grants) {
 	ctx, cancel := context.WithTimeout(ctx, check.InspectTime)
 	defer cancel()
-	partial := false
+	var granted account.TableGrants
 	for _, a := range n.users.Table().All() {
 		if !a.Locked && (a.Partial() || a.ReadsLogin.User != "") {
-			found.Accounts, partial = append(found.Accounts, check.Grantee{Account: a}), partial || a.Partial()
+			found.Accounts, granted = append(found.Accounts, check.Grantee{Account: a}), granted.With(a.Tables...)
 		}
 	}
 	var logins sync.WaitGroup
@@ -49,7 +49,9 @@ func (n *Node) inspectGrants(ctx context.Context) (found check.Grants) {
 			}
 		}
 	})
-	if partial {
+	if len(granted) > 0 {
+		logins.Go(func() { _, _ = n.consoles.readers(ctx) }) // other nodes report stopped clients only on request
+		logins.Go(func() { found.Tables, found.TablesErr = n.inspectTables(ctx, granted, n.hiddenStatementTables()) })
 		found.KeysErr = n.onAccounts(ctx, func(c mysqlctl.Conn) (err error) {
 			if found.Source, err = readproxy.ReadTraits(ctx, c); err == nil {
 				found.Keys, err = instance.ReadForeignKeys(ctx, c)
@@ -64,4 +66,19 @@ func (n *Node) inspectGrants(ctx context.Context) (found check.Grants) {
 func (n *Node) hiddenStatementTables() account.TableGrants {
 	tables, _ := account.ParseTableGrants(n.variables.Values().HiddenStatementTables) // package variable has checked it
 	return tables
+}
+
+func (n *Node) inspectTables(ctx context.Context, granted, listed account.TableGrants) (found check.Tables, err error) {
+	err = n.onAccounts(ctx, func(c mysqlctl.Conn) (err error) {
+		found, err = check.InspectTables(ctx, c, granted, listed)
+		return err
+	})
+	return found, err
+}
+
+func (c credentials) Unmatched(ctx context.Context, grants account.TableGrants) (account.TableGrants, error) {
+	ctx, cancel := context.WithTimeout(ctx, check.InspectTime)
+	defer cancel()
+	found, err := c.inspectTables(ctx, grants, nil)
+	return found.Unmatched, err
 }

@@ -24,6 +24,8 @@ var (
 		takes("an account"))
 	OpDropUser = action("DELETE /api/v1/users/{user}/{host}", "dropUser", MayChange,
 		"Drop an account (DROP USER)")
+	OpCheckGrants = read[GrantsCheck]("GET /api/v1/users/{user}/{host}/check", "checkGrants", MayLook,
+		"Compare the table grants of an account with the tables of the source")
 	OpReadsSQL = exchange[None, ReadsSQL]("POST /api/v1/users/{user}/{host}/reads-sql", "readReadsSQL", MayChange,
 		"The statements that create the MySQL login of an account, with its password")
 )
@@ -59,6 +61,14 @@ type User struct {
 
 // AllTables in UserChange.Tables gives an account the whole binlog.
 const AllTables = "*.*"
+
+// GrantsCheck compares the table grants of an account with the tables of the source.
+type GrantsCheck struct {
+	// Unmatched has the grants that match no table.
+	Unmatched []string `json:"unmatched,omitempty"`
+	// Unknown is why the tables of the source could not be read.
+	Unknown string `json:"unknown,omitempty"`
+}
 
 // ReadsSQL has statements for the source.
 type ReadsSQL struct {

@@ -50,6 +50,8 @@ type Cluster struct {
 	CDCAccount bool
 	// OwnLogins means that such an account does not use the shared login for reads.
 	OwnLogins bool
+	// Stopped has a finding for each client that the filter for table grants has stopped. List does not use it.
+	Stopped []health.Finding
 	// Rotating has the accounts at the MySQL servers whose password rotation is unfinished.
 	Rotating []string
 	// Encryption has the nodes that are up, and encrypt their data.
@@ -79,6 +81,7 @@ func OfCluster(c Cluster) Report {
 		f.candidates(c)
 		f.donors(c)
 		f.grants(c.Servers)
+		f.warn(c.Stopped...)
 	})
 	f.mergeVoters()
 	f.agree(c.Summary)

@@ -18,10 +18,12 @@ import (
 // Grants is what the MySQL servers show about the accounts with table grants, or with a login for reads.
 type Grants struct {
 	Accounts []Grantee
-	// Source and its foreign keys are read only if an account has table grants.
-	Source  readproxy.Traits
-	Keys    []instance.ForeignKey
-	KeysErr error
+	// Source, its foreign keys and its tables are read only if an account has table grants.
+	Source    readproxy.Traits
+	Keys      []instance.ForeignKey
+	KeysErr   error
+	Tables    Tables
+	TablesErr error
 }
 
 // Grantee is an account with the check of its login for reads.
@@ -40,8 +42,10 @@ func (f *findings) grants(s Servers) {
 		if a.Partial() {
 			partial = append(partial, a.Name())
 			f.hiddenParents(a.Account, s.Grants)
+			f.unmatchedGrants(a.Account, s.Grants.Tables)
 		}
 	}
+	f.listedTables(s.Grants)
 	if err := s.Grants.KeysErr; err != nil {
 		f.warn(health.Finding{
 			ID: "hidden_parents", Goals: goals(health.CDC), Unknown: true,

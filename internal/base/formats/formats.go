@@ -187,7 +187,13 @@ func reports() []Record {
 			"the status of the archive, and the node's own settings for it",
 		},
 		{Report, "console", 5, nil, "`true` while a page of the console is open at a node"},
-		{Report, "clients", 5, map[string]uint16{"process": 6}, "the clients of a node, for the console"},
+		{
+			Report,
+			"clients",
+			5,
+			map[string]uint16{"process": 6, "turned_away.by_grants": 9},
+			"the clients of a node, for the console",
+		},
 		{Report, "commits", 5, nil, "the commits of the last seconds, for the console"},
 		{
 			Report, "watch", 6,

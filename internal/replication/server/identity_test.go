@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/replication/server/dump"
 	"kingbus/internal/storage/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/wait"
@@ -399,8 +400,8 @@ func TestTurnedAwayBounded(t *testing.T) {
 	now := time.Now()
 	for i := range 3 * maxTurnedAway {
 		r := ReplicaStatus{ServerID: uint32(i), Address: "10.0.0.1:5"}
-		if !list.add(r, now.Add(time.Duration(i)), "no", false) ||
-			list.add(r, now.Add(time.Duration(i)), "no", false) {
+		if !list.add(r, now.Add(time.Duration(i)), dump.Refusal{Reason: "no"}) ||
+			list.add(r, now.Add(time.Duration(i)), dump.Refusal{Reason: "no"}) {
 			t.Fatal("only the first refusal for a reason is new")
 		}
 	}

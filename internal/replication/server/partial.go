@@ -26,6 +26,9 @@ func (c *session) mayDump() (account.TableGrants, error) {
 func (c *session) limited(tables account.TableGrants) dump.Client {
 	client := c.replica()
 	client.Tables = tableNames(tables)
+	if listed := c.server.cfg.HiddenStatementTables; listed != nil {
+		client.Harmless = func() []scan.Name { return tableNames(listed()) }
+	}
 	if users := c.server.cfg.Users; users != nil {
 		var seen *account.Table
 		client.Regranted = func() bool {
@@ -42,14 +45,6 @@ func tableNames(tables account.TableGrants) (names []scan.Name) {
 		names = append(names, scan.Name{Schema: g.Database, Table: g.Table})
 	}
 	return names
-}
-
-// harmlessTables implements dump.Config.Harmless.
-func (s *Server) harmlessTables() []scan.Name {
-	if s.cfg.HiddenStatementTables == nil {
-		return nil
-	}
-	return tableNames(s.cfg.HiddenStatementTables())
 }
 
 // mayListEvents is may for SHOW BINLOG EVENTS. Table grants allow only the format description of a file, with

@@ -2,16 +2,19 @@ package server
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
+	"kingbus/test/kit/audittest"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/wait"
 )
@@ -29,9 +32,9 @@ func (r *partialRig) withUsers(c *Config) {
 	c.Accounts, c.Users = r.users, r.users
 }
 
-func newPartialRig(t *testing.T, files int) *partialRig {
+func newPartialRig(t *testing.T, files int, change ...func(*Config)) *partialRig {
 	r := &partialRig{a: account.Account{User: testUser, Host: "%"}}
-	r.rig, r.w = madeRig(t, 0, 0, 0, r.withUsers)
+	r.rig, r.w = madeRig(t, 0, 0, 0, append(change, r.withUsers)...)
 	for i := range files {
 		r.begin(r.w, i+1)
 		r.write()
@@ -118,6 +121,39 @@ func testPartialDoors(t *testing.T) {
 		Variables: map[string]string{"binlog_checksum": "CRC32", "lower_case_table_names": "1"},
 	})
 	r.wants(t, skipping, 2, "EOF")
+
+	r.follow(stream.Source{ // as after a recovery
+		UUID: sourceUUID, ServerID: 7, Version: "9.7.4", Variables: map[string]string{"binlog_checksum": "CRC32"},
+	})
+	r.wants(t, skipping, 0, "lower_case_table_names is unknown")
+	r.grant(0, "d.mine")
+	r.wants(t, skipping, 2, "EOF")
+}
+
+// TestAuditOfAbortedDump: the line has the client's error, and the end of its last event.
+func TestAuditOfAbortedDump(t *testing.T) { virtual(t, testAuditOfAbortedDump) }
+
+func testAuditOfAbortedDump(t *testing.T) {
+	log := audittest.New()
+	r := newPartialRig(t, 1, func(c *Config) { c.Audit = log.Audit })
+	data := r.w.Change(nil, "mine", binlog.TypeWriteRows, []byte("GRANTED"))
+	end := fmt.Sprint("end=binlog.000001:", r.size+uint64(len(data)))
+	r.appendMade(r.w.Execute(data, "DELETE FROM mine"))
+	r.wants(t, dumpGTIDPayload("", 4, flagNonBlock, 9, encodeSet(t, "")), 2, "changed no granted table")
+	synctest.Wait()
+	log.Want(t, "action=dump", "result=failed", "code=1236", end)
+
+	c := r.dial()
+	play(t, c, []step{{setCRC, "OK"}})
+	request := dumpGTIDPayload("", 4, 0, 9, encodeSet(t, sourceUUID+":5"))
+	recordDump(t, c, request, func(h binlog.Header) bool {
+		if h.Type == binlog.TypeFormatDescription {
+			play(t, r.dial(), []step{{"KILL 2", "OK"}}) // c is the second session
+		}
+		return false
+	})
+	synctest.Wait()
+	log.Want(t, "action=dump", "result=interrupted")
 }
 
 // TestPartialArchive: the same holds for the files of the archive.

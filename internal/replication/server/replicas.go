@@ -142,8 +142,8 @@ func (c *session) replica() dump.Client {
 		Memory:         c.pc.memory, Log: c.log,
 		Finish: func() { c.pc.finishWithin(closingTimeout) },
 		Served: func() { c.server.turned.served(c.status()) },
-		Refused: func(reason string, final bool) bool {
-			return c.server.turned.add(c.status(), c.server.cfg.Now(), reason, final)
+		Refused: func(why dump.Refusal) bool {
+			return c.server.turned.add(c.status(), c.server.cfg.Now(), why)
 		},
 	}
 }

@@ -263,7 +263,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.dumps = dump.NewServer(dump.Config{
 		Binlog: cfg.Stream, CatchUp: dumpWait, Source: cfg.Source, Refusal: s.refusal, LostSlot: s.lostSlot,
-		Hooks: cfg.Hooks.Transmit, Promotes: cfg.Promotes, AdmitPartial: cfg.AdmitPartial, Harmless: s.harmlessTables,
+		Hooks: cfg.Hooks.Transmit, Promotes: cfg.Promotes, AdmitPartial: cfg.AdmitPartial,
 	})
 	s.mu.listeners = map[net.Listener]struct{}{}
 	s.mu.sessions = map[uint32]*session{}

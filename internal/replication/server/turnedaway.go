@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"kingbus/internal/replication/server/dump"
 )
 
 // TurnedAway is a replica whose last request for the binlog was refused. If the replica keeps
@@ -28,6 +30,8 @@ type TurnedAway struct {
 	// Final means that the replica was told to stop (error 1236). Otherwise, it tries again by
 	// itself.
 	Final bool `json:"final"`
+	// ByGrants means that the table grants of its account have stopped it.
+	ByGrants bool `json:"by_grants,omitempty"`
 }
 
 const (
@@ -57,7 +61,7 @@ func keyOf(r ReplicaStatus) replicaKey {
 
 // add records a refusal. It returns true if the previous refusal had another reason, or if there
 // was none.
-func (t *turnedAway) add(r ReplicaStatus, now time.Time, reason string, final bool) (first bool) {
+func (t *turnedAway) add(r ReplicaStatus, now time.Time, why dump.Refusal) (first bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	key := keyOf(r)
@@ -72,9 +76,9 @@ func (t *turnedAway) add(r ReplicaStatus, now time.Time, reason string, final bo
 		e = &TurnedAway{Since: now}
 		t.list[key] = e
 	}
-	first = e.Reason != reason
+	first = e.Reason != why.Reason
 	e.ServerID, e.UUID, e.Address, e.ReportHost, e.Program = r.ServerID, r.UUID, r.Address, r.ReportHost, r.Program
-	e.Last, e.Reason, e.Final = now, reason, final
+	e.Last, e.Reason, e.Final, e.ByGrants = now, why.Reason, why.Final, why.ByGrants
 	e.Times++
 	return first
 }

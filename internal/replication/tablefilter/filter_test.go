@@ -241,6 +241,7 @@ func FuzzFilter(f *testing.F) {
 	f.Add(packed(f, statements("A H a h.", binlog.ChecksumNone, nil)), false)
 	f.Add(w.Execute(w.Execute(nil, "CREATE TABLE t (a INT) CONNECTION='x'"), "CREATE USER u"), true)
 	f.Add(w.Execute(w.Change(nil, "a", binlog.TypeUpdateRows, nil), "RENAME TABLE a TO x, x TO b"), false)
+	f.Add(w.Execute(nil, "REPLACE mysql.t (a) SELECT ABS(1) FROM a WHERE b IN (1)"), false)
 	f.Fuzz(func(t *testing.T, data []byte, byPosition bool) {
 		input := bytes.Clone(data)
 		memory := budget.New(0).Client().Hold(budget.Dumps)

@@ -105,9 +105,10 @@ func (g Grants) changesOnlyHidden(s *scan.Statement, harmless func() []scan.Name
 	if !ok || g.Rows(target) {
 		return false
 	}
-	return g.fold(target.Schema) == "mysql" || harmless != nil && slices.ContainsFunc(harmless(), func(n scan.Name) bool {
-		return g.fold(n.Schema) == g.fold(target.Schema) && g.fold(n.Table) == g.fold(target.Table)
-	})
+	return g.fold(target.Schema) == "mysql" ||
+		harmless != nil && slices.ContainsFunc(harmless(), func(n scan.Name) bool {
+			return g.fold(n.Schema) == g.fold(target.Schema) && g.fold(n.Table) == g.fold(target.Table)
+		})
 }
 
 // show sends a statement without its logins. Underscores replace the names of hidden databases around it.

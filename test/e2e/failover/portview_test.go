@@ -22,7 +22,8 @@ func (x *port) visible() {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }()
-	x.node.Insist("config", "set", "primary-networks=10.0.1.0/24, 10.0.2.7")
+	rig.Wants(t, x.node.Insist("config", "set", "primary-networks=10.0.1.0/24, 10.0.2.7"),
+		"connected applications are outside primary-networks")
 	if x.exec("DO 1") == nil {
 		t.Error("a client outside primary-networks has got a connection")
 	}

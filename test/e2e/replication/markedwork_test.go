@@ -11,6 +11,7 @@ import (
 const (
 	mark         = "HIDDEN"
 	markedGrants = "shop.*,app.orders"
+	markedListed = "hidden-statement-tables=percona.checksums,HIDDEN.beat"
 	markedTables = "shop.t, shop.audited, shop.copy, shop.plain, shop.made, app.orders"
 	markedSchema = `CREATE DATABASE shop; CREATE DATABASE app; CREATE DATABASE HIDDEN;
 		CREATE TABLE shop.t (id INT PRIMARY KEY, v LONGTEXT); CREATE TABLE shop.audited LIKE shop.t;
@@ -18,11 +19,14 @@ const (
 		CREATE TABLE app.users LIKE shop.t; CREATE TABLE HIDDEN.s LIKE shop.t; CREATE TABLE HIDDEN.audit LIKE shop.t;
 		CREATE TABLE shop.plain (id INT PRIMARY KEY, v TEXT) ENGINE=MyISAM; CREATE TABLE HIDDEN.plain LIKE shop.plain;
 		CREATE TABLE HIDDEN.n (n INT PRIMARY KEY); INSERT INTO HIDDEN.n VALUES (0), (1), (2), (3), (4), (5), (6), (7);
+		CREATE TABLE mysql.beat LIKE shop.t; CREATE TABLE HIDDEN.beat LIKE shop.t;
+		ALTER TABLE HIDDEN.beat MODIFY id INT AUTO_INCREMENT;
 		CREATE TRIGGER shop.g AFTER INSERT ON shop.audited FOR EACH ROW REPLACE HIDDEN.audit VALUES (NEW.id, 'HIDDEN');
 		CREATE TRIGGER app.g AFTER INSERT ON app.users FOR EACH ROW REPLACE shop.copy VALUES (NEW.id, LENGTH(NEW.v))`
 )
 
 // In these statements, {g} is a granted table, {h} a hidden one, {k} a key, {v} a value, and {n} a new number.
+// {b} is a table whose statements are hidden.
 var (
 	markedRows = []string{
 		"REPLACE {g} VALUES ({k}, {v}) /* HIDDEN */",
@@ -35,6 +39,12 @@ var (
 		"DELETE g, h FROM {g} g JOIN {h} h USING (id) WHERE id = {k}",
 		"SET @v = 'HIDDEN'; DELETE FROM {g} WHERE id = {k} AND @v <> ''",
 		"SAVEPOINT p; DELETE FROM {g}; REPLACE {h} VALUES ({k}, 'HIDDEN'); ROLLBACK TO p",
+	}
+	markedStatements = []string{
+		"INSERT INTO {b} (id, v) VALUES ({k} + 1, 'HIDDEN') ON DUPLICATE KEY UPDATE v = CONCAT('HIDDEN', {v})",
+		"SET @HIDDEN = CONCAT('HIDDEN', {v}); INSERT HIDDEN.beat (v) VALUES (CONCAT(LEFT(@HIDDEN, 9), RAND()))",
+		"REPLACE {b} SELECT 1, CONCAT('HIDDEN', BIT_XOR(CRC32(v))) FROM {g} FORCE INDEX (PRIMARY) WHERE id IN (1, {k})",
+		"BEGIN; UPDATE {b} SET v = 'HIDDEN{n}'; DELETE FROM {b} WHERE id > {k} AND v <> 'HIDDEN'; COMMIT",
 	}
 	markedOthers = []string{
 		"XA START 'x'; REPLACE {h} VALUES (1, 'HIDDEN{n}'); REPLACE {g} VALUES (1, {v}); XA END 'x'; {xa}",
@@ -96,7 +106,7 @@ func (w *markedWork) settings() string {
 	return "USE " + w.oneOf("shop", "app", mark) + "; " + set + "; "
 }
 
-// session returns some transactions with rows, and one of the markedOthers.
+// session returns some transactions with rows, one of the markedStatements, and one of the markedOthers.
 func (w *markedWork) session() string {
 	var all []string
 	for range 1 + w.IntN(3) {
@@ -106,6 +116,7 @@ func (w *markedWork) session() string {
 		}
 		all = append(all, "COMMIT")
 	}
+	all = append(all, "SET binlog_format = STATEMENT", w.fill(w.oneOf(markedStatements...)), "SET binlog_format = ROW")
 	if len(w.deck) == 0 {
 		w.deck = slices.Clone(markedOthers)
 	}
@@ -125,6 +136,7 @@ func (w *markedWork) fill(statement string) string {
 		"{g}", w.oneOf("shop.t", "shop.audited", "app.orders"), "{h}", w.oneOf("HIDDEN.s", "app.users"),
 		"{k}", fmt.Sprint(w.IntN(12)), "{v}", fmt.Sprintf("REPEAT('%6d', %s)", w.number, size),
 		"{n}", fmt.Sprint(w.number), "{copy}", w.oneOf("_orders_gho", "_orders_new"),
+		"{b}", w.oneOf("mysql.beat", "HIDDEN.beat"),
 		"{xa}", w.oneOf("XA COMMIT 'x' ONE PHASE", "XA PREPARE 'x'; XA COMMIT 'x'", "XA PREPARE 'x'; XA ROLLBACK 'x'"),
 	).Replace(statement)
 }

@@ -43,7 +43,7 @@ type marks struct {
 
 // TestMarks: after each history of random work, a replica with table grants has the source's GTIDs and granted
 // tables, and a dump has no mark. The long form adds three nodes, reconnects, kills, events above 16 MB, a
-// failover and pt-online-schema-change.
+// failover, pt-online-schema-change and pt-table-checksum.
 func TestMarks(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -72,6 +72,7 @@ func TestMarks(t *testing.T) {
 				x.check()
 			}
 			x.checkSlot()
+			x.checkFindings(long)
 			if x.hidden == 0 {
 				t.Error("the test finds no mark in the whole binlog")
 			}
@@ -98,6 +99,7 @@ func startMarks(t *testing.T, flavour mysqltest.Flavour, long bool) *marks {
 	leader, secret := x.AwaitLeader(), rig.PasswordFile(t, dir)
 	leader.Insist("user", "add", partialUser, "--tables", markedGrants, "--native="+fmt.Sprint(x.work.mariaDB),
 		"--password-file", secret)
+	leader.Insist("config", "set", markedListed)
 	rig.Execute(t, x.Source, markedSchema)
 	x.awaitNodes()
 	leader.Insist("slot", "create", partialUser, "--user", partialUser)
@@ -159,6 +161,19 @@ func (x *marks) disturb(history int, failover bool) {
 		out, err := kit.Command(x.T.Context(), "pt-online-schema-change", "--execute", "--alter=ENGINE=InnoDB",
 			"--recursion-method=none", "--no-version-check",
 			"D=app,t=orders,u=root,S="+x.Source.Socket).CombinedOutput()
+		x.must(wait.That(err == nil, "%v: %s", err, out))
+		out, err = kit.Command(
+			x.T.Context(),
+			"pt-table-checksum",
+			"--databases=shop,"+mark,
+			"--chunk-size=3",
+			"--chunk-size-limit=0",
+			"--no-check-plan",
+			"--recursion-method=none",
+			"--no-version-check",
+			"--no-check-binlog-format",
+			"u=root,S="+x.Source.Socket,
+		).CombinedOutput()
 		x.must(wait.That(err == nil, "%v: %s", err, out))
 	case history%50 == 10:
 		rig.Execute(x.T, x.replica, "STOP REPLICA IO_THREAD")

@@ -19,7 +19,6 @@ import (
 	"kingbus/internal/raftlog/segment"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/history"
-	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
 
@@ -55,9 +54,7 @@ type Config struct {
 	// AdmitPartial is called before the first event for a client with table grants. The dump ends after an error,
 	// and when holds returns false. It may be nil.
 	AdmitPartial func(context.Context, hook.Claim) (holds func() bool, _ error)
-	// Harmless is tablefilter.Config.Harmless.
-	Harmless func() []scan.Name
-	Hooks    []hook.Transmit
+	Hooks        []hook.Transmit
 }
 
 // Server serves dumps.
@@ -82,14 +79,15 @@ type Dump struct {
 	serverID uint32          // of kingbus
 	ofMaria  bool            // the binlog comes from a MariaDB, which has other error texts
 
-	req     request
-	refusal error // of the request, whatever the binlog has
-	at      place
-	skip    skipped
-	lineage lineage
-	filter  *mariaFilter // nil if the client has not sent a mariaRequest
-	partial *partial     // nil if the account has no table grants
-	marked  func() bool  // the result of Config.AdmitPartial, or nil
+	req      request
+	refusal  error // of the request, whatever the binlog has
+	at       place
+	skip     skipped
+	lineage  lineage
+	filter   *mariaFilter // nil if the client has not sent a mariaRequest
+	partial  *partial     // nil if the account has no table grants
+	marked   func() bool  // the result of Config.AdmitPartial, or nil
+	byGrants bool         // the table grants have stopped the dump
 	// promoted is set if the source has a GTID of the mariaRequest only in gtid_slave_pos.
 	promoted *promotion
 	started  bool // something was sent, so errors include the position
@@ -312,6 +310,7 @@ func (d *Dump) reportEnd(err error) {
 		errors.Is(err, ErrKillQuery), errors.Is(err, ErrShutdown), errors.Is(err, stream.ErrClosed):
 		err = d.client.Conn.WriteEOF(0x0002, 0)
 	case errors.As(err, &f):
+		d.byGrants = f.byGrants
 		text := f.text
 		if d.started && !f.complete {
 			text = d.located(text)
@@ -367,7 +366,7 @@ func (d *Dump) refuse(why *wire.Error) error {
 	d.outcome.Refusal = why
 	if d.req.Waits() {
 		final, reason := why.Code == wire.ErSourceFatalReadingBinlog, why.Message[:min(len(why.Message), maxErrorText)]
-		if first := d.client.Refused(reason, final); first {
+		if first := d.client.Refused(Refusal{reason, final, d.byGrants}); first {
 			d.here().Warn("replica refused", "stops_for_good", final, "reason", reason)
 		}
 	}

@@ -184,7 +184,7 @@ func serve(t *testing.T, s *Server, r Request, end error) string {
 		Log:      slog.New(slog.DiscardHandler),
 		Finish:   func() {},
 		Served:   func() {},
-		Refused:  func(string, bool) bool { refused++; return true },
+		Refused:  func(Refusal) bool { refused++; return true },
 	}, r)
 	ctx, stop := context.WithCancelCause(t.Context())
 	defer stop(nil)

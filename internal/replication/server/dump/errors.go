@@ -55,6 +55,7 @@ type fatalError struct {
 	doubtful bool
 	// complete means that the text also ends here after the first event: see located.
 	complete bool
+	byGrants bool // see Refusal
 }
 
 func (e *fatalError) Error() string { return e.text }

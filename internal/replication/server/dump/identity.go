@@ -31,6 +31,8 @@ type Client struct {
 	End binlog.Position
 	// Tables has the table grants of the account. Without any, the client gets the whole binlog.
 	Tables []scan.Name
+	// Harmless is tablefilter.Config.Harmless.
+	Harmless func() []scan.Name
 	// Regranted reports whether the account now has other table grants. It may be nil.
 	Regranted func() bool
 	Memory    *budget.Client
@@ -40,9 +42,16 @@ type Client struct {
 	Finish func()
 	// Served is called when the place to start was found, and the client gets its first event.
 	Served func()
-	// Refused is called before the client is told why it gets nothing, or nothing more. final means
-	// that it was told to stop. Refused reports whether the reason is new.
-	Refused func(reason string, final bool) (first bool)
+	// Refused is called before the client is told why it gets nothing, or nothing more. It reports
+	// whether the reason is new.
+	Refused func(Refusal) (first bool)
+}
+
+// Refusal is why a client gets nothing more.
+type Refusal struct {
+	Reason string
+	// Final means that the client is told to stop. ByGrants means that its table grants are the cause.
+	Final, ByGrants bool
 }
 
 // either returns a user variable that also has an old name. Like MySQL, it checks the new name

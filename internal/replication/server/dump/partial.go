@@ -51,7 +51,7 @@ type partial struct {
 func newPartial(d *Dump) *partial {
 	p := &partial{d: d, flushed: time.Now()}
 	p.filter = tablefilter.New(tablefilter.Config{
-		Grants: p.grants(), Harmless: d.server.cfg.Harmless,
+		Grants: p.grants(), Harmless: d.client.Harmless,
 		ByPosition: !d.req.GTID, Memory: d.client.Memory.Hold(budget.Dumps), Output: p,
 	})
 	return p
@@ -126,7 +126,7 @@ func (p *partial) explain(err error) error {
 		which = g.String() + " " + which
 	}
 	text := fmt.Sprintf("kingbus: the account has table grants, and the transaction %s %s", which, refusal)
-	return &fatalError{text: text, complete: true}
+	return &fatalError{text: text, complete: true, byGrants: true}
 }
 
 // keepAlive sends something in each heartbeat period while the dump is behind. Hidden rows fill no buffer.
