@@ -110,8 +110,8 @@ func restoreTableCommand(p process) *cobra.Command {
 	keepRestoreFlags(cmd, map[string]string{
 		"user":   "an administrator of the source",
 		"ssl-ca": "file with the CA certificates (PEM) that may sign the source's certificate",
-	}, append([]string{"as", "yes", "user", "password-file", "server", "ssl-ca", "backup", "work-dir", "mysqld",
-		"run-as"}, askSettings...)...)
+	}, append([]string{"as", "exclude", "yes", "user", "password-file", "server", "ssl-ca", "backup", "work-dir",
+		"mysqld", "run-as"}, askSettings...)...)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f.tables.names = args
 		return f.run(cmd, ofTables)

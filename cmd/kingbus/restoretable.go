@@ -34,6 +34,7 @@ type tableRestore struct {
 	ask    func() (*client, error)
 	names  []string
 	as     string
+	except []string
 	yes    bool
 	wanted table.Request
 	source mysqlctl.Server
@@ -41,6 +42,8 @@ type tableRestore struct {
 	later  table.Later
 	behind bool // the archive may lack transactions of the source
 	result restoredTables
+	// managed asks the node that has named the source, or else the archive.
+	managed func(context.Context) ([]mysqlctl.Server, error)
 }
 
 // restoredTables is what `kingbus restore table --json` prints.
@@ -61,6 +64,7 @@ func tableRestoreFlags(cmd *cobra.Command, from *backupRestore, ask func() (*cli
 	t, flags := &tableRestore{backupRestore: from, ask: ask}, cmd.Flags()
 	flags.StringArrayVar(&t.names, "table", nil, "restore this `DATABASE.TABLE` or 'DATABASE.*' into the source")
 	flags.StringVar(&t.as, "as", "", "restore under this `NAME`, without triggers and foreign keys")
+	flags.StringArrayVar(&t.except, "exclude", nil, "leave out this `TABLE` of the database; can be repeated")
 	flags.BoolVar(&t.yes, "yes", false, "change the source without asking")
 	return t
 }
@@ -101,6 +105,9 @@ func (t *tableRestore) checkFlags(cmd *cobra.Command) (err error) {
 	if t.wanted, err = table.ParseRequest(t.names[0], t.as, t.names[1:]...); err != nil {
 		return err
 	}
+	if err := t.wanted.Exclude(t.except...); err != nil {
+		return err
+	}
 	return refuseFlags(cmd, "cannot be used with --table",
 		"into", "start", "replica", "backup-gtids", "replicate-from", "mysql-listen")
 }
@@ -132,12 +139,35 @@ func (t *tableRestore) askForSource(ctx context.Context) (address string, _ erro
 	if st.Source.Address == "" {
 		return "", errors.New("the cluster has no source")
 	}
+	t.managed = func(ctx context.Context) (servers []mysqlctl.Server, _ error) {
+		list, err := api.OpListServers.Call(ctx, c.Client)
+		for _, s := range list {
+			servers = append(servers, s.Server)
+		}
+		return servers, err
+	}
 	t.dialer.Policy, err = c.clusterPolicy(ctx, nil)
 	return st.Source.Address, err
 }
 
 func (t *tableRestore) onSource(ctx context.Context, f func(mysqlctl.Conn) error) error {
 	return mysqlctl.Patiently(&t.dialer).On(ctx, t.source, f)
+}
+
+// onManaged implements table.Managed. It logs in with the account of the source.
+func (t *tableRestore) onManaged(ctx context.Context, f func(mysqlctl.Conn) error) error {
+	servers, err := t.managed(ctx)
+	if err != nil {
+		err = fmt.Errorf("the managed servers are unknown: %w. Without --server, the command asks a node", err)
+	}
+	for _, s := range servers {
+		s.User, s.Password, s.CA = t.source.User, t.source.Password, t.source.CA
+		err = errors.Join(err, mysqlctl.Patiently(&t.dialer).On(ctx, s, f))
+	}
+	if err != nil {
+		return fmt.Errorf("%w (see docs/restore-table.md#old-tables)", err)
+	}
+	return nil
 }
 
 // archiveWait is how long the archive may need for the newest transactions of the source, such as the DROP.
@@ -200,6 +230,9 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 		return t.out.result(t.result, "dry run: nothing was restored. The command shows the tables after the replay, "+
 			"and then asks")
 	}
+	if t.managed == nil {
+		t.managed = from.Managed
+	}
 	old, err := from.Start(ctx, request)
 	if err != nil {
 		return err
@@ -251,6 +284,7 @@ func (t *tableRestore) copy(ctx context.Context, old mysqlctl.Conn, show backup.
 	if !t.yes && !confirmed(ctx, t.out.p, "yes") {
 		return errors.New("nothing was changed")
 	}
+	plan.Managed = t.onManaged
 	shown := len(plan.Warnings)
 	err = plan.Apply(ctx, old, t.onSource, func(step string, done, all uint64) {
 		show(printable(step), "rows", done, all)

@@ -58,7 +58,10 @@ func TestTable(t *testing.T) {
 		DROP TABLE c, p; DROP TABLE users; DROP PROCEDURE other`)
 	rig.Wants(t, restore(1, "table", "shop.c", "shop.orders", "--yes"), "shop.orders exists")
 	rig.Wants(t, restore(1, "table", "shop.c", "shop.users", "--yes"), "with a command of its own")
-	rig.Wants(t, restore(0, "table", "shop.c", "shop.p", "--yes"), "table shop.c", "table shop.p")
+	s.query(s.source, "SET GLOBAL sql_require_primary_key = ON")
+	rig.Wants(t, restore(0, "table", "shop.c", "shop.p", "--yes"), "table shop.c", "table shop.p",
+		"shop.c was created with sql_require_primary_key = OFF")
+	s.query(s.source, "SET GLOBAL sql_require_primary_key = OFF")
 	s.query(s.source, "USE shop; DELETE FROM p WHERE id = 1; CREATE TABLE users (n INT); CREATE PROCEDURE other() DO 1")
 	if got := s.query(s.source, "SELECT p FROM shop.c"); fmt.Sprint(got) != "[[2]]" {
 		t.Errorf("the child has the rows %v", got)

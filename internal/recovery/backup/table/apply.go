@@ -38,10 +38,12 @@ func (p *Plan) Apply(ctx context.Context, restored mysqlctl.Conn, source Source,
 		if begun = now.err == nil; !begun {
 			return now.err
 		}
-		for _, sequences := range []bool{true, false} { // the default of a column may need a sequence
-			tables := slices.DeleteFunc(slices.Clone(p.Tables), func(t *Table) bool {
-				return t.definition.Sequence != sequences
-			})
+		// A refused definition must not cost the time of a copy.
+		if err := p.createTables(now, p.Tables, false); err != nil {
+			return err
+		}
+		for _, first := range []bool{true, false} {
+			tables := slices.DeleteFunc(slices.Clone(p.Tables), func(t *Table) bool { return t.first != first })
 			if err := p.restore(tables, old, now, progress); err != nil {
 				return err
 			}
@@ -86,15 +88,12 @@ func (p *Plan) clean(s *session, wait time.Duration) {
 
 // restore creates some tables. They appear together.
 func (p *Plan) restore(tables []*Table, old, now *session, progress Progress) error {
-	var renames []string
-	for _, t := range tables { // a refused definition must not cost the time of a copy
-		now.exec(t.create)
-		if now.err != nil {
-			return fmt.Errorf("%s: %w", t.to, now.err)
-		}
-		renames = append(renames, t.temporary.quoted()+" TO "+t.to.quoted())
+	if err := p.createTables(now, tables, true); err != nil {
+		return err
 	}
+	var renames []string
 	for _, t := range tables {
+		renames = append(renames, t.temporary.quoted()+" TO "+t.to.quoted())
 		if err := p.copyRows(t, old, now, progress); err != nil {
 			return fmt.Errorf("%s: %w", t.to, err)
 		}
@@ -105,7 +104,7 @@ func (p *Plan) restore(tables []*Table, old, now *session, progress Progress) er
 			p.create(now, trigger)
 		}
 		if len(t.addKeys) > 0 {
-			now.exec(t.alter(t.addKeys...))
+			t.define(now, t.alter(t.addKeys...))
 		}
 		if now.err != nil {
 			return fmt.Errorf("%s: %w. %s restores the rows without triggers and foreign keys",

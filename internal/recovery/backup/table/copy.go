@@ -140,7 +140,8 @@ func (p *Plan) copyRows(t *Table, old, now *session, progress Progress) error {
 		case !now.c.MariaDB():
 			if filled { // ALTER TABLE would change a TIMESTAMP in the hour that occurs twice
 				now.setZone(p.zone)
-				now.exec("DROP TABLE "+t.temporary.quoted(), t.create)
+				now.exec("DROP TABLE " + t.temporary.quoted())
+				t.define(now, t.create)
 			}
 			now.setZone(zone)
 			want = t.insert(old, now, progress)
@@ -165,7 +166,7 @@ func (p *Plan) copyRows(t *Table, old, now *session, progress Progress) error {
 // rebuild computes the generated columns and the indexes of the temporary table again, in a zone.
 func (t *Table) rebuild(now *session, zone string) {
 	now.setZone(zone)
-	now.exec(t.alter(append(slices.Clone(t.zoned.postponed), "FORCE", "ALGORITHM = COPY")...))
+	t.define(now, t.alter(append(slices.Clone(t.zoned.postponed), "FORCE", "ALGORITHM = COPY")...))
 	if now.err == nil {
 		t.zoned.postponed = nil
 	}

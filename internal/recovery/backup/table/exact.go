@@ -147,10 +147,11 @@ func (t *Table) alter(clauses ...string) string {
 }
 
 // describe returns a line for each column and each part of an index, as a server has understood them.
-func (s *session) describe(n Name) (lines []string) {
+func (s *session) describe(n Name, otherDefaults []string) (lines []string) {
 	add := func(view, kind, name string, fields ...string) {
 		for _, row := range s.aboutTable(view, n) {
-			if row["DATA_TYPE"] == "timestamp" { // MySQL shows it in the zone of the session that has set it
+			// MySQL shows a TIMESTAMP in the zone of the session that has set it.
+			if row["DATA_TYPE"] == "timestamp" || slices.Contains(otherDefaults, row["COLUMN_NAME"]) {
 				row["COLUMN_DEFAULT"] = ""
 			}
 			line := "the " + kind + " " + row[name] + "\x00"
@@ -168,7 +169,7 @@ func (s *session) describe(n Name) (lines []string) {
 
 // compareDefinition finds what the source has understood in another way than the restored server.
 func (p *Plan) compareDefinition(old, now *session, t *Table) {
-	had, has := old.describe(t.from), now.describe(t.to)
+	had, has := old.describe(t.from, t.otherDefaults), now.describe(t.to, t.otherDefaults)
 	var differ []string
 	for _, line := range slices.Concat(had, has) {
 		name, _, _ := strings.Cut(line, "\x00")

@@ -17,7 +17,8 @@ func (p *Plan) linkKeys() {
 	for _, t := range p.Tables {
 		for i, key := range t.addKeys {
 			parent, start, end := parentOf(key, t.from.Schema)
-			if at := slices.IndexFunc(p.Tables, func(t *Table) bool { return t.from == parent }); at >= 0 {
+			together := func(o *Table) bool { return o.from == parent && o.first == t.first }
+			if at := slices.IndexFunc(p.Tables, together); at >= 0 {
 				t.addKeys[i] = key[:start] + p.Tables[at].temporary.quoted() + key[end:]
 			}
 		}
@@ -30,6 +31,11 @@ func parentOf(key, database string) (parent Name, start, end int) {
 	for c.Tok().Kind != lexer.EOF && c.Tok().Kind != lexer.Bad && !c.Accept("REFERENCES") {
 		c.Next()
 	}
+	return nextName(&c, database)
+}
+
+// nextName reads the name of a table, and returns where it begins and ends. database is the default.
+func nextName(c *lexer.Cursor, database string) (n Name, start, end int) {
 	first := c.Next()
 	if !c.AcceptOp(".") {
 		return Name{database, first.Text}, first.Start, first.End

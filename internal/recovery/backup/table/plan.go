@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/scan"
 )
@@ -32,8 +33,14 @@ type Plan struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Doubts are the warnings because of which the result may not be exact.
 	Doubts restore.Doubts `json:"-"`
+	// Managed must be set before Apply.
+	Managed Managed `json:"-"`
 
-	later Later
+	// answers has the results of askReplicas.
+	answers map[string]error
+	later   Later
+	// defaults has the variables of a session at the source.
+	defaults map[string]string
 	// zone and collation are the defaults at the source.
 	zone, collation string
 	// byHand has the objects for Script.
@@ -58,6 +65,13 @@ type Table struct {
 	create                string
 	addKeys, keepDefaults []string // clauses of ALTER TABLE
 	zoned                 zoned
+	settings              []setting
+	otherDefaults         []string // the columns whose default is changed on purpose
+	fulltext              bool
+	// first means that the definitions of other tables need this one: it is a sequence, or has stopwords.
+	first bool
+	// late means that this definition may need such a table.
+	late bool
 }
 
 const temporaryPrefix = scan.RestorePrefix
@@ -74,12 +88,18 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn, later
 		return nil, err
 	}
 	old, now := &session{ctx: ctx, c: restored}, &session{ctx: ctx, c: source}
-	old.open()
-	p := &Plan{request: r, Tables: []*Table{}, taken: takenNames(now, r.To.Schema), later: later, zone: zoneOf(now)}
+	variables := old.open()
+	p := &Plan{request: r, Tables: []*Table{}, defaults: now.open(), later: later, zone: zoneOf(now)}
+	p.answers = map[string]error{}
+	p.taken = takenNames(now, r.To.Schema, now.version(p.defaults["version"]))
 	databases := old.about("SCHEMATA", "SCHEMA_NAME", r.From.Schema, "")
 	had, has := old.tables(r.From.Schema), now.tables(r.To.Schema)
-	named := r.each(r.From)
-	for _, n := range named {
+	for _, n := range r.excluded {
+		if had[n.Table] == nil {
+			p.warn("--exclude %s has no effect, because that table did not exist at that moment", n)
+		}
+	}
+	for _, n := range r.each(r.From) {
 		if len(databases) == 0 || !n.whole() && had[n.Table] == nil {
 			return nil, cmp.Or(old.err, fmt.Errorf("%s did not exist at that moment. %s", n, n.otherMoment()))
 		}
@@ -91,17 +111,22 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn, later
 	for _, name := range slices.Sorted(maps.Keys(had)) {
 		from, to := Name{r.From.Schema, name}, Name{r.To.Schema, cmp.Or(r.To.Table, name)}
 		switch {
-		case !r.database() && !slices.Contains(named, from):
+		case !r.includes(from):
 		case has[to.Table] != nil && r.beside():
 			return nil, fmt.Errorf("%s exists, and a restore never replaces a table: use %s", to, r.example())
 		case has[to.Table] != nil:
 			p.keep(old, now, to, had[name], has[name])
 		case had[name]["TABLE_TYPE"] != "VIEW":
-			p.addTable(old, now, from, to, had[name]["ENGINE"])
+			p.addTable(old, now, from, to, had[name])
 		case r.beside():
 			p.warn("the view %s is left out, because it would read the original tables", from)
 		default:
 			p.Programs = append(p.Programs, readProgram(old, "VIEW", from))
+		}
+	}
+	for _, t := range p.Tables {
+		if t.fulltext {
+			p.keepWords(old, now, t, variables)
 		}
 	}
 	p.linkKeys()
@@ -149,11 +174,11 @@ func (p *Plan) addDatabase(old, now *session, collation string) {
 }
 
 // takenNames returns Plan.taken.
-func takenNames(s *session, database string) map[[2]string]bool {
+func takenNames(s *session, database string, v version.Version) map[[2]string]bool {
 	taken := map[[2]string]bool{}
 	for _, row := range s.about("TABLE_CONSTRAINTS", "TABLE_SCHEMA", database, "") {
 		kind := row["CONSTRAINT_TYPE"]
-		if !isTemporary(row["TABLE_NAME"]) && (kind != "CHECK" || !s.c.MariaDB()) { // there, it belongs to its table
+		if !isTemporary(row["TABLE_NAME"]) && !namedPerTable(kind, v) {
 			taken[[2]string{kind, strings.ToLower(row["CONSTRAINT_NAME"])}] = true
 		}
 	}
@@ -165,6 +190,19 @@ func takenNames(s *session, database string) map[[2]string]bool {
 	return taken
 }
 
+// namedPerTable reports whether two tables of a database can have constraints of a kind with the same name.
+func namedPerTable(kind string, v version.Version) bool {
+	return v.MariaDB && (kind == "CHECK" || v.AtLeast(12, 1, 0))
+}
+
+// version parses the version that the server shows.
+func (s *session) version(shown string) version.Version {
+	if s.c.MariaDB() {
+		shown = version.OfMariaDB(shown)
+	}
+	return version.Of(shown)
+}
+
 func (p *Plan) isTaken(kind, name string) bool {
 	return p.taken[[2]string{kind, strings.ToLower(name)}]
 }
@@ -174,7 +212,8 @@ func storesRows(engine string) bool {
 	return slices.Contains([]string{"INNODB", "MYISAM", "ARIA", "ARCHIVE", "CSV", "ROCKSDB"}, strings.ToUpper(engine))
 }
 
-func (p *Plan) addTable(old, now *session, from, to Name, engine string) {
+func (p *Plan) addTable(old, now *session, from, to Name, shown map[string]string) {
+	engine := shown["ENGINE"]
 	stores := storesRows(engine)
 	if !stores && engine != "MEMORY" && engine != "BLACKHOLE" { // an INSERT could change other tables or servers
 		s, because := *old, "its engine is "+cmp.Or(engine, "unknown")
@@ -195,7 +234,8 @@ func (p *Plan) addTable(old, now *session, from, to Name, engine string) {
 		t.definition, old.err = schema.ReadColumns(old.ctx, old.c, from.Schema, from.Table)
 	}
 	if old.err == nil {
-		p.define(old, now, t, create)
+		t.first = t.definition.Sequence
+		p.define(old, now, t, create, p.rowFormat(shown))
 	}
 	if old.err != nil {
 		return
@@ -214,7 +254,7 @@ func (p *Plan) addTable(old, now *session, from, to Name, engine string) {
 }
 
 // define splits the result of SHOW CREATE TABLE into the temporary table and its foreign keys.
-func (p *Plan) define(old, now *session, t *Table, create string) {
+func (p *Plan) define(old, now *session, t *Table, create, rowFormat string) {
 	elements, options, ok := splitDefinition(create)
 	if !ok {
 		old.err = fmt.Errorf("cannot parse the definition of %s; `kingbus restore into` restores a server with it",
@@ -225,7 +265,12 @@ func (p *Plan) define(old, now *session, t *Table, create string) {
 	for _, e := range elements {
 		if c, _ := t.columnOf(e); c != nil {
 			e.text = p.exactColumn(old, now, t, *c, e.text)
+			if p.request.beside() {
+				e.text = p.ownSequences(t, *c, e.text)
+			}
 		}
+		t.late = t.late || strings.Contains(e.text, "val(`") // NEXTVAL, LASTVAL or SETVAL
+		t.fulltext = t.fulltext || strings.HasPrefix(e.text, "FULLTEXT ")
 		// A copy must not occupy the names that a later restore of the original needs.
 		if e.kind != "" && p.request.beside() {
 			e.text = e.unnamed
@@ -246,7 +291,10 @@ func (p *Plan) define(old, now *session, t *Table, create string) {
 	options = historyStart.ReplaceAllStringFunc(options, func(clause string) string {
 		return "STARTS TIMESTAMP" + p.localTime(now, t, strings.Split(clause, "'")[1])
 	})
-	t.create = "CREATE TABLE " + t.temporary.quoted() + " (\n  " + strings.Join(kept, ",\n  ") + "\n)" + options
+	t.create = "CREATE TABLE " + t.temporary.quoted() + " (\n  " + strings.Join(
+		kept,
+		",\n  ",
+	) + "\n)" + rowFormat + options
 }
 
 // checkPrivileges fails if the account cannot complete a table after its rows were copied.

@@ -24,6 +24,9 @@ type pair struct {
 	user        string // at the source
 	progress    Progress
 	later       Later
+	flavour     mysqltest.Flavour
+	replica     *mysqltest.Instance
+	exclude     []string
 }
 
 func connect(i *mysqltest.Instance, user string) Source {
@@ -65,7 +68,7 @@ func (p pair) same(queries ...string) {
 
 func (p pair) try(ctx context.Context, table, as string) (plan *Plan, _ error) {
 	r, err := ParseRequest(table, as)
-	if err != nil {
+	if err = errors.Join(err, r.Exclude(p.exclude...)); err != nil {
 		return nil, err
 	}
 	source := connect(p.source, p.user)
@@ -76,6 +79,9 @@ func (p pair) try(ctx context.Context, table, as string) (plan *Plan, _ error) {
 		})
 		if err != nil {
 			return err
+		}
+		plan.Managed = func(ctx context.Context, f func(mysqlctl.Conn) error) error {
+			return errors.Join(source(ctx, f), connect(p.replica, "dba")(ctx, f))
 		}
 		return plan.Apply(ctx, old, source, p.progress)
 	})
@@ -105,20 +111,36 @@ func (p pair) says(lines []string, want ...string) {
 	}
 }
 
+func start(t *testing.T, f mysqltest.Flavour, name string) *mysqltest.Instance {
+	i := mysqltest.Start(t, mysqltest.Options{Flavour: f, Name: name})
+	pair{T: t}.exec(i, "CREATE USER dba IDENTIFIED BY 'secret'; GRANT ALL ON *.* TO dba")
+	return i
+}
+
+func newPair(t *testing.T, f mysqltest.Flavour) pair {
+	return pair{
+		T: t, flavour: f, old: start(t, f, "old"), source: start(t, f, "source"), user: "dba",
+		progress: func(string, uint64, uint64) {},
+	}
+}
+
+// TestSmoke is the part of TestRealServers that `make test` runs.
+func TestSmoke(t *testing.T) {
+	need.NoRace(t)
+	need.Smoke(t)
+	foreignKeys(newPair(t, mysqltest.MySQL97))
+}
+
 func TestRealServers(t *testing.T) {
 	need.EachVersion(t)
 	for _, f := range []mysqltest.Flavour{mysqltest.MySQL97, mysqltest.MariaDB118} {
 		t.Run(string(f), func(t *testing.T) {
-			p := pair{T: t, user: "dba", progress: func(string, uint64, uint64) {}}
-			p.old = mysqltest.Start(t, mysqltest.Options{Flavour: f, Name: "old"})
-			p.source = mysqltest.Start(t, mysqltest.Options{Flavour: f, Name: "source"})
-			for _, i := range []*mysqltest.Instance{p.old, p.source} {
-				p.exec(i, "CREATE USER dba IDENTIFIED BY 'secret'; GRANT ALL ON *.* TO dba")
-			}
+			p := newPair(t, f)
 			for name, test := range map[string]func(pair){
 				"types": allTypes, "table": droppedTable, "database": droppedDatabase, "failures": failures,
 				"keys": foreignKeys, "definitions": exactDefinitions, "zones": zones, "related": relatedObjects,
-				"kept": keptTables, "logged": loggedZone,
+				"kept": keptTables, "logged": loggedZone, "old": oldTables, "stopwords": stopwords,
+				"sequences": sequences,
 			} {
 				t.Run(name, func(t *testing.T) {
 					p.T = t

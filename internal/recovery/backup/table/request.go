@@ -75,6 +75,7 @@ type Request struct {
 
 	// only has the tables if several are requested. From and To then are databases.
 	only        []string
+	excluded    []Name
 	ignoresCase bool // the source does, in the names of tables
 }
 
@@ -120,6 +121,27 @@ func (r *Request) addTables(more []string) error {
 		r.From.Table, r.only = "", tables
 	}
 	return nil
+}
+
+// Exclude leaves tables or views of the database out.
+func (r *Request) Exclude(tables ...string) error {
+	for _, text := range tables {
+		n, err := parseName(text, r.From.Schema)
+		if err != nil {
+			return fmt.Errorf("--exclude: %w", err)
+		}
+		if !r.From.whole() || n.whole() || n.Schema != r.From.Schema {
+			return fmt.Errorf("--exclude %s must name one of several restored tables", n)
+		}
+		r.excluded = append(r.excluded, n)
+	}
+	return nil
+}
+
+// includes reports whether a table of the restored server is requested.
+func (r Request) includes(n Name) bool {
+	named := slices.Contains(r.each(r.From), n) || (r.database() && n.Schema == r.From.Schema)
+	return named && !slices.Contains(r.excluded, n)
 }
 
 // each returns the requested names. side is From or To.
@@ -173,6 +195,9 @@ func (r Request) Check(ctx context.Context, source mysqlctl.Conn) (Request, erro
 	if r.ignoresCase = v["lower_case_table_names"] == "1"; r.ignoresCase {
 		for _, name := range []*string{&r.From.Schema, &r.From.Table, &r.To.Schema, &r.To.Table} {
 			*name = strings.ToLower(*name)
+		}
+		for i, n := range r.excluded {
+			r.excluded[i] = Name{r.From.Schema, strings.ToLower(n.Table)}
 		}
 	}
 	s.needWritable()

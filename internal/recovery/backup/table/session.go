@@ -34,7 +34,8 @@ func copySettings() map[string]string {
 		"sql_generate_invisible_primary_key": "OFF", "show_gipk_in_create_table_and_information_schema": "ON",
 		"check_constraint_checks": "OFF", "system_versioning_insert_history": "ON",
 		"system_versioning_alter_history": "KEEP", "wait_timeout": week, "net_write_timeout": week,
-		"lock_wait_timeout": "1", // applications queue behind DDL that waits
+		"lock_wait_timeout":               "1",   // applications queue behind DDL that waits
+		"restrict_fk_on_non_standard_key": "OFF", // replicas ignore this check
 	}
 }
 

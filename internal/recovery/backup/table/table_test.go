@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/schema"
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/recovery/search"
 )
 
@@ -101,6 +103,43 @@ func TestSplitDefinition(t *testing.T) {
 	}
 }
 
+func TestLinkKeys(t *testing.T) {
+	const key = "ADD CONSTRAINT `REFERENCES` FOREIGN KEY (`a`) REFERENCES %s (`id`)"
+	for parent, want := range map[string]string{
+		"`p`": "`d`.`new_p`", "`d`.`c`": "`d`.`new_c`", "`e`.`p`": "`e`.`p`", "`kept`": "`kept`", "`words`": "`words`",
+	} {
+		var p Plan
+		for _, name := range []string{"c", "p", "words"} {
+			p.Tables = append(p.Tables, &Table{from: Name{"d", name}, temporary: Name{"d", "new_" + name}})
+		}
+		p.Tables[0].addKeys, p.Tables[2].first = []string{fmt.Sprintf(key, parent)}, true
+		p.linkKeys()
+		if got := p.Tables[0].addKeys[0]; got != fmt.Sprintf(key, want) {
+			t.Errorf("%s: got %s", parent, got)
+		}
+	}
+}
+
+func TestForeignKeyNames(t *testing.T) {
+	for server, want := range map[string]bool{"12.0.2-MariaDB": false, "12.1.1-MariaDB": true, "26.7.0": false} {
+		if got := namedPerTable(foreignKey, version.Of(server)); got != want {
+			t.Errorf("%s: got %t", server, got)
+		}
+	}
+}
+
+func TestExclude(t *testing.T) {
+	for args, valid := range map[[2]string]bool{
+		{"d.*", "t"}: true, {"d.*", "d.t"}: true, {"d.*", "e.t"}: false, {"d.*", "*"}: false, {"d.*", ""}: false,
+		{"d.t", "t"}: false,
+	} {
+		r, _ := ParseRequest(args[0], "")
+		if err := r.Exclude(args[1]); (err == nil) != valid || r.includes(Name{"d", "t"}) == valid {
+			t.Errorf("%q: %v", args, err)
+		}
+	}
+}
+
 func FuzzDefinition(f *testing.F) {
 	f.Add(definition)
 	f.Fuzz(func(t *testing.T, text string) {
@@ -110,6 +149,7 @@ func FuzzDefinition(f *testing.F) {
 		if _, preset := literalsOf(text); preset != nil && preset.end > len(text) {
 			t.Errorf("the default is %v", preset)
 		}
+		new(Plan).ownSequences(new(Table), schema.Column{}, text)
 		namesIn(text, "d", true)
 		if start, end, found := findKeywords(text, "KEY"); found && !strings.EqualFold(text[start:end], "KEY") {
 			t.Errorf("found %q", text[start:end])
