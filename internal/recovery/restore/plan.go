@@ -173,7 +173,7 @@ func (r *Restorer) planFor(
 		return nil
 	}
 	g := Goal{History: r.Binlog.Status().Histories.Of(place.Position.File), r: r, place: place, skip: st.how.Skip}
-	doubts, err := g.unrepeatable(ctx, st.Executed, nil)
+	doubts, err := g.unrepeatable(ctx, st.Executed, nil, nil)
 	p.Doubts, p.Warnings = append(p.Doubts, doubts...), append(p.Warnings, doubts.Texts()...)
 	return err
 }

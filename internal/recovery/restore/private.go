@@ -52,7 +52,11 @@ func (g Goal) Replay(
 	if _, err := hidden.read(ctx, c); err != nil {
 		return nil, err
 	}
-	statements, err := g.unrepeatable(ctx, st.Executed, hidden)
+	fulltext, err := fulltextTables(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	statements, err := g.unrepeatable(ctx, st.Executed, hidden, fulltext)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +90,7 @@ func (g Goal) Replay(
 		grown, err = hidden.read(ctx, c)
 	}
 	if grown { // the replay has created some
-		statements, err = g.unrepeatable(ctx, backup, hidden)
+		statements, err = g.unrepeatable(ctx, backup, hidden, fulltext)
 	}
 	doubts = append(statements, doubts...)
 	if errors.Is(err, ErrApply) {

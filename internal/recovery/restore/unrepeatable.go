@@ -34,9 +34,16 @@ type suspects []*suspect
 
 // unrepeatable returns the doubts about the statements after a backup that can store other rows in a replay. It
 // skips the parts of the archive whose lists show no such statement.
-func (g Goal) unrepeatable(ctx context.Context, backup gtid.Set, hidden implicits) (Doubts, error) {
+func (g Goal) unrepeatable(
+	ctx context.Context,
+	backup gtid.Set,
+	hidden implicits,
+	fulltext []scan.Name,
+) (Doubts, error) {
 	var all suspects
-	sieve := &scan.Sieve{Binlog: indexed{g.r.Binlog}, Needs: all.needs}
+	words := fulltexts{tables: slices.Clone(fulltext)}
+	needs := func(f *scan.Frame) bool { return all.needs(f) || words.needs(f) }
+	sieve := &scan.Sieve{Binlog: indexed{g.r.Binlog}, Needs: needs}
 	files, far := g.r.Binlog.Status().Files, catalogue.Progress{}
 	err := g.eachLackingIn(ctx, sieve, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
 		if far.File != tx.Position.File {
@@ -57,11 +64,12 @@ func (g Goal) unrepeatable(ctx context.Context, backup gtid.Set, hidden implicit
 			}
 			if e.Statement != nil && !e.Statement.Comment {
 				all.follow(e.Statement, tx.GTID, numbered, hidden)
+				words.follow(e.Statement, tx.GTID)
 				numbered = false
 			}
 		})
 	})
-	doubts := all.doubts()
+	doubts := append(all.doubts(), words.doubts()...)
 	if err != nil && ctx.Err() == nil { // the replay shows whether the binlog is really lost
 		doubts.Add("statement", "it is unknown whether statements give other results in a replay: "+err.Error())
 		err = nil
@@ -100,7 +108,7 @@ func targetOf(e scan.Effect) func(scan.Name) bool {
 	}
 }
 
-// follow takes the next statement. A doubt ends with its table, and goes along with a new name.
+// follow takes the next statement.
 func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool, hidden implicits) {
 	runs := hidden.of(s)
 	why := cmp.Or(runs.why, s.Unrepeatable(numbered))
@@ -108,6 +116,15 @@ func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool, hidden
 		return
 	}
 	e := s.Effect()
+	l.move(e)
+	if why != "" {
+		e.Unknown = e.Unknown || runs.trigger // a trigger can change any table
+		l.add(e, id, why)
+	}
+}
+
+// move ends a doubt with its table, and passes it on to a new name.
+func (l *suspects) move(e scan.Effect) {
 	isTarget := targetOf(e)
 	*l = slices.DeleteFunc(*l, func(x *suspect) bool {
 		switch {
@@ -120,13 +137,15 @@ func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool, hidden
 		}
 		return len(x.tables) == 0
 	})
-	if why == "" {
-		return
-	}
+}
+
+// add adds a statement.
+func (l *suspects) add(e scan.Effect, id gtid.GTID, why string) {
+	isTarget := targetOf(e)
 	find := func() int {
 		return slices.IndexFunc(*l, func(x *suspect) bool { return x.why == why && slices.Equal(x.named, e.Tables) })
 	}
-	if e.Unknown || runs.trigger || find() < 0 && len(*l) >= maxSuspects { // a trigger can change any table
+	if e.Unknown || find() < 0 && len(*l) >= maxSuspects {
 		e.Tables = nil
 	}
 	if find() < 0 {
@@ -140,16 +159,17 @@ func (l *suspects) follow(s *scan.Statement, id gtid.GTID, numbered bool, hidden
 	}
 }
 
+// names returns the tables for a message.
+func (x *suspect) names() string {
+	var names []string
+	for _, n := range x.tables {
+		names = append(names, quoted(n))
+	}
+	return cmp.Or(some(slices.Compact(slices.Sorted(slices.Values(names)))), "some tables")
+}
+
 func (l *suspects) doubts() (all Doubts) {
 	for _, x := range *l {
-		var names []string
-		for _, n := range x.tables {
-			names = append(names, quoted(n))
-		}
-		what := "some tables"
-		if len(names) > 0 {
-			what = some(slices.Compact(slices.Sorted(slices.Values(names))))
-		}
 		shown := x.gtids[:min(len(x.gtids), shownGTIDs)]
 		which := "a statement in " + strings.Join(shown, ", ")
 		if x.count > len(shown) {
@@ -157,7 +177,7 @@ func (l *suspects) doubts() (all Doubts) {
 		}
 		all = append(all, Doubt{Kind: "statement", GTIDs: x.gtids, tables: x.tables, Text: fmt.Sprintf(
 			"%s may have other rows than at the source, because %s %s. Check the rows, or use a later backup",
-			what, which, x.why)})
+			x.names(), which, x.why)})
 	}
 	return all
 }

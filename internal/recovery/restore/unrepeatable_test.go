@@ -63,3 +63,27 @@ func TestPlanNamesStatements(t *testing.T) {
 		}
 	})
 }
+
+// TestFulltexts: the result says whether d.t gets a doubt. The backup has a FULLTEXT index in d.f.
+func TestFulltexts(t *testing.T) {
+	for statements, want := range map[string]bool{
+		"CREATE TABLE t (a TEXT, FULLTEXT (a))":                true,
+		"CREATE FULLTEXT INDEX i ON t (a); TRUNCATE t":         true,
+		"ALTER TABLE u ADD FULLTEXT (a), RENAME TO t":          true,
+		"CREATE TABLE u LIKE f; RENAME TABLE u TO t":           true,
+		"RENAME TABLE f TO t; OPTIMIZE TABLE u, d.t":           true,
+		"RENAME TABLE f TO t; TRUNCATE t":                      true,
+		"ALTER TABLE f FORCE, RENAME TO t":                     true,
+		"RENAME TABLE f TO t; DELETE FROM t":                   false,
+		"ALTER TABLE t ADD FULLTEXT (a); DROP TABLE t":         false,
+		"CREATE TABLE t (`fulltext` INT); OPTIMIZE TABLE t, f": false,
+	} {
+		f := fulltexts{tables: []scan.Name{{Schema: "d", Table: "f"}}}
+		for text := range strings.SplitSeq(statements, "; ") {
+			f.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{GNO: 1})
+		}
+		if got := f.doubts().About(scan.Name{Schema: "d", Table: "t"}); (len(got) > 0) != want {
+			t.Errorf("%s: got %v", statements, got)
+		}
+	}
+}

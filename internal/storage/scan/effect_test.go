@@ -113,6 +113,7 @@ func FuzzEffect(f *testing.F) {
 		whole.Emptied()
 		whole.Type()
 		whole.Unrepeatable(false)
+		whole.Build()
 		all, some := whole.Effect(), head.Effect()
 		for _, n := range all.Tables {
 			if all.Touches(n.Schema, n.Table) && !all.Unknown && !some.Touches(n.Schema, n.Table) {

@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/recovery/backup/table"
+	"kingbus/internal/recovery/restore"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
@@ -25,6 +26,8 @@ var schemas = flag.Int("schemas", 0, "random schemas in TestBehaviour, on each s
 //  1. a server from `restore --into`
 //  2. the source, after it has lost tables and got them back from that server
 //  3. a replica of the source, in its rows
+//
+// The binlog lacks the stopwords of a session. Where they matter, a doubt takes the place of the right result.
 func TestBehaviour(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -46,6 +49,7 @@ func TestBehaviour(t *testing.T) {
 type trial struct {
 	*randomSchema
 	definition, statements, want []string
+	replayed                     bool // the backup lacks it
 }
 
 func (s *site) behave(first, n int) {
@@ -70,19 +74,33 @@ func (s *site) behave(first, n int) {
 		c := &trials[i]
 		s.results(source, slices.Concat([]string{c.use(), "BEGIN"}, c.fill(), []string{"COMMIT"}))
 		c.statements = slices.Concat([]string{c.use(), "BEGIN"}, c.work(), []string{"ROLLBACK", c.check()})
+		c.replayed = i >= n/2
+		if !c.replayed || !c.ownStopwords {
+			c.statements = slices.Insert(c.statements, 1, search)
+		}
 		c.want = s.results(source, c.statements)
 		refused += strings.Count(strings.Join(c.want, ""), "ERROR 1451")
 	}
 	s.Logf("%d schemas; foreign keys have refused %d changes of parents", n, refused)
 	s.awaitArchive()
-	whole := s.start("whole", s.restore(backup, "--to", "latest").Dir, "--default-time-zone="+zone)
+	outcome := s.restore(backup, "--to", "latest")
+	whole := s.start("whole", outcome.Dir, "--default-time-zone="+zone, "--innodb-strict-mode=OFF")
+	if !s.flavour.MariaDB() {
+		s.query(s.source, "SET GLOBAL sql_require_primary_key = ON")
+	}
 	restored := s.session(whole)
 	for _, c := range trials {
 		s.agree("the restored server", restored, c, c.statements, c.want)
 		statements, requests := c.lose()
 		s.execute(source, append([]string{c.use()}, statements...)...)
+		var doubts restore.Doubts
 		for _, name := range requests {
-			s.restoreTable(whole, name)
+			doubts = append(doubts, s.restoreTable(whole, name)...)
+		}
+		inReplay := strings.Contains(fmt.Sprint(outcome.Doubts), "FULLTEXT index of `"+c.name+"`.`docs`")
+		onReplicas := strings.Contains(fmt.Sprint(doubts), "on replicas, a FULLTEXT index")
+		if inReplay != c.replayed || onReplicas != (c.ownStopwords && !c.replayed) {
+			s.Errorf("%s has the doubts %v and %v", c.name, outcome.Doubts, doubts)
 		}
 	}
 	s.follow(whole)
@@ -93,6 +111,9 @@ func (s *site) behave(first, n int) {
 	s.awaitReplica(whole)
 	for _, c := range trials {
 		queries := slices.Concat([]string{c.use()}, c.dump(), []string{c.check()})
+		if !c.ownStopwords {
+			queries = append(queries, search)
+		}
 		s.agree("the replica", restored, c, queries, s.results(source, queries))
 	}
 }
@@ -153,7 +174,7 @@ func (s *site) agree(who string, session *mysqltest.Session, c trial, statements
 }
 
 // restoreTable does the part of `restore --table` that follows the replay. TestTable runs the whole command.
-func (s *site) restoreTable(from *mysqltest.Instance, name string) {
+func (s *site) restoreTable(from *mysqltest.Instance, name string) restore.Doubts {
 	s.Helper()
 	on := func(db *mysqltest.Instance) table.Source {
 		server := mysqlctl.Server{Host: db.Host, Port: uint16(db.Port), User: "dba", Password: rig.Password}
@@ -170,14 +191,17 @@ func (s *site) restoreTable(from *mysqltest.Instance, name string) {
 			plan, err = request.Plan(s.Context(), old, now, table.Later{})
 			return err
 		}))
+		plan.Managed = table.Managed(on(from))
 		return plan.Apply(s.Context(), old, on(s.source), func(string, uint64, uint64) {})
 	}))
 	for _, d := range plan.Doubts { // a single table can lack its neighbours
-		if d.Kind != "zone" && (d.Kind != "dependency" || strings.HasSuffix(name, "*")) {
+		expected := d.Kind == "zone" || strings.HasPrefix(d.Text, "on replicas")
+		if !expected && (d.Kind != "dependency" || strings.HasSuffix(name, "*")) {
 			s.Errorf("%s: %s", name, d.Text)
 		}
 	}
 	if len(plan.Missing) > 0 {
 		s.Errorf("%s: %q", name, plan.Missing)
 	}
+	return plan.Doubts
 }

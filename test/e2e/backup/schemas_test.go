@@ -14,8 +14,9 @@ import (
 // randomSchema is a database for TestBehaviour. Its tables have the columns id, p0, p1, s, e, f, at and g.
 type randomSchema struct {
 	*rand.Rand
-	name   string
-	tables []randomTable
+	name         string
+	tables       []randomTable
+	ownStopwords bool // of the table docs
 }
 
 type randomTable struct {
@@ -96,6 +97,7 @@ func (c *randomSchema) create() []string {
 				"AFTER DELETE ON "+t.name+logs, "AFTER UPDATE ON "+t.name+logs))
 		}
 	}
+	all = append(all, c.createOld()...)
 	return append(all, "CREATE VIEW v AS SELECT id, CONCAT(e, "+c.text("")+") AS e FROM "+c.table().name,
 		"SET foreign_key_checks = 1")
 }
@@ -133,12 +135,14 @@ func (c *randomSchema) work() (all []string) {
 		all = append(all, c.oneOf(c.insert(), c.insert(), c.link(), "DELETE FROM "+t+where,
 			"UPDATE "+t+" SET id = "+c.key()+where, "UPDATE "+t+" SET at = "+c.time()+", s = "+c.text("")+where))
 	}
+	all = append(all, "INSERT INTO forms (n, day) VALUES (9, NULL)")
 	return slices.Concat(c.dump(), all, c.dump())
 }
 
 // dump returns queries for all rows, and for the entries of each index of a generated column.
 func (c *randomSchema) dump() []string {
 	all := []string{"SELECT HEX(what) FROM audit ORDER BY 1", "SELECT id, HEX(e) FROM v ORDER BY id"}
+	all = append(all, "SELECT n, at, day, r, HEX(s) FROM forms", "SELECT * FROM docs ORDER BY n")
 	for _, t := range c.tables {
 		all = append(all, "SELECT id, p0, p1, HEX(s), HEX(e), f * 1e0, at, HEX(g) FROM "+t.name+" ORDER BY id",
 			"SELECT id, HEX(g) FROM "+t.name+" FORCE INDEX (g) WHERE g >= '' ORDER BY g, id")
@@ -166,6 +170,9 @@ func (c *randomSchema) lose() (statements, requests []string) {
 	for _, i := range c.Perm(len(c.tables))[:1+c.IntN(len(c.tables))] {
 		statements = append(statements, "DROP TABLE "+c.tables[i].name)
 		requests = append(requests, database+"."+c.tables[i].name)
+	}
+	for _, name := range oldTables[c.IntN(2):] {
+		statements, requests = append(statements, "DROP TABLE "+name), append(requests, database+"."+name)
 	}
 	if kind == 1 {
 		requests = []string{database + ".*"}

@@ -1,0 +1,83 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/storage/scan"
+)
+
+// fulltexts finds the FULLTEXT indexes that a replay builds. InnoDB takes their stopwords from the session, at each
+// rebuild of the table. The binlog does not have those variables.
+type fulltexts struct {
+	tables []scan.Name // that have such an index, or have had one
+	built  suspects
+}
+
+// fulltextTables returns the tables of a server that have a FULLTEXT index.
+func fulltextTables(ctx context.Context, c mysqlctl.Conn) (tables []scan.Name, _ error) {
+	sql := "SELECT DISTINCT TABLE_SCHEMA AS db, TABLE_NAME AS t FROM information_schema.STATISTICS " +
+		"WHERE INDEX_TYPE = 'FULLTEXT'"
+	if c.MariaDB() { // for STATISTICS, it would open all tables, and connect to the servers of remote ones
+		const part = "CONVERT(BINARY SUBSTRING_INDEX(t.NAME, '/', %d) USING filename)"
+		sql = fmt.Sprintf("SELECT "+part+" AS db, "+part+" AS t FROM information_schema.INNODB_SYS_TABLES t WHERE "+
+			"TABLE_ID IN (SELECT TABLE_ID FROM information_schema.INNODB_SYS_INDEXES WHERE TYPE & 32)", 1, -1)
+	}
+	rows, err := instance.Rows(ctx, c, sql)
+	for _, row := range rows {
+		tables = append(tables, scan.Name{Schema: row["db"], Table: row["t"]})
+	}
+	return tables, err
+}
+
+func (f *fulltexts) has(n scan.Name) bool {
+	return scan.Effect{Tables: f.tables}.Touches(n.Schema, n.Table)
+}
+
+// builtBy returns the tables whose FULLTEXT index a statement may build.
+func (f *fulltexts) builtBy(s *scan.Statement) []scan.Name {
+	b := s.Build()
+	if b.Fulltext || slices.ContainsFunc(b.Like, f.has) {
+		return b.Tables
+	}
+	return slices.DeleteFunc(b.Tables, func(n scan.Name) bool { return !f.has(n) })
+}
+
+// needs reports whether follow has to see the statements of a frame.
+func (f *fulltexts) needs(frame *scan.Frame) bool {
+	for s := range frame.Statements() {
+		if len(f.builtBy(s)) > 0 || slices.ContainsFunc(f.tables, targetOf(s.Effect())) {
+			return true
+		}
+	}
+	return false
+}
+
+// follow takes the next statement.
+func (f *fulltexts) follow(s *scan.Statement, id gtid.GTID) {
+	e, built := s.Effect(), f.builtBy(s)
+	if len(built) > 0 {
+		f.built.add(scan.Effect{Tables: built}, id, "builds")
+	}
+	if len(built) == 0 || !e.Drops {
+		f.built.move(e)
+	}
+	if len(e.Moves) > 0 && slices.ContainsFunc(e.Tables, f.has) {
+		built = e.Tables
+	}
+	f.tables = append(f.tables, slices.DeleteFunc(slices.Clone(built), f.has)...)
+}
+
+func (f *fulltexts) doubts() (all Doubts) {
+	for _, x := range f.built {
+		all = append(all, Doubt{Kind: "fulltext", GTIDs: x.gtids, tables: x.tables, Text: fmt.Sprintf(
+			"a FULLTEXT index of %s may find other rows, because %s may have built it, and the binlog lacks the "+
+				"stopwords of that session. If it had its own innodb_ft_enable_stopword or "+
+				"innodb_ft_user_stopword_table, set the same, and run ALTER TABLE … FORCE", x.names(), x.gtids[0])})
+	}
+	return all
+}
