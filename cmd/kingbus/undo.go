@@ -69,6 +69,8 @@ func undoCommand(p process) *cobra.Command {
 		"for managed services; the tables must have no triggers")
 	flags.BoolVar(&req.IgnoreCascades, "ignore-cascades", false, "restore parent rows although the child rows that "+
 		"their foreign keys have deleted or changed stay as they are")
+	flags.BoolVar(&req.AllowOrphans, "allow-orphans", false, "let the script leave child rows without a parent, "+
+		"for rows that had none before the mistake")
 	flags.BoolVar(&req.NewTable, "new-table", false, "write the old rows into a new table beside each table, "+
 		"and undo nothing; works after any ALTER")
 	flags.IntVar(&req.History, "history", 0, "the history of the GTIDs, if several have them")

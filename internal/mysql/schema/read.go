@@ -103,6 +103,7 @@ func (r *reader) definition() {
 	for _, m := range r.own("TABLES", "TABLE_NAME") {
 		t.Engine, t.Versioned = m["ENGINE"], m["TABLE_TYPE"] == "SYSTEM VERSIONED"
 		t.Sequence = m["TABLE_TYPE"] == "SEQUENCE"
+		t.Encryption = encryptionOf(m["CREATE_OPTIONS"])
 	}
 	for _, m := range r.query("SELECT ENGINE FROM information_schema.ENGINES WHERE TRANSACTIONS = 'YES'") {
 		t.Transactional = t.Transactional || strings.EqualFold(m["ENGINE"], t.Engine)
@@ -122,6 +123,18 @@ func (r *reader) definition() {
 		t.addPeriod()
 	}
 	t.addHashes()
+}
+
+// encryptionOption matches the options of MySQL and MariaDB that turn encryption on, or choose its key.
+var encryptionOption = regexp.MustCompile(`\b(ENCRYPTION=Y|ENCRYPTED=YES|ENCRYPTION_KEY_ID=\d+)\b`)
+
+// encryptionOf returns Table.Encryption. Servers keep the case and the quotes with which the options were written.
+func encryptionOf(createOptions string) (options string) {
+	bare := strings.NewReplacer("`", "", "'", "", `"`, "").Replace(strings.ToUpper(createOptions))
+	for _, option := range encryptionOption.FindAllString(bare, -1) {
+		options += " " + strings.Replace(option, "ENCRYPTION=Y", "ENCRYPTION='Y'", 1)
+	}
+	return options
 }
 
 func columnOf(m row) Column {

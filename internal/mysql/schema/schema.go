@@ -28,6 +28,8 @@ type Table struct {
 	Versioned bool
 	// Sequence is true for a sequence of MariaDB.
 	Sequence bool
+	// Encryption has the options of CREATE TABLE that encrypt the table, each after a space. It is "" without any.
+	Encryption string
 	// Columns has the columns in the order of the binlog.
 	Columns []Column
 	// Keys has the unique keys. The primary key comes first.

@@ -61,3 +61,16 @@ func FuzzMembers(f *testing.F) {
 		c.members()
 	})
 }
+
+func TestEncryptionOf(t *testing.T) {
+	for shown, want := range map[string]string{
+		"row_format=DYNAMIC ENCRYPTION='y'":        " ENCRYPTION='Y'",
+		`ENCRYPTION="Y" partitioned`:               " ENCRYPTION='Y'",
+		"`encrypted`='yes' `ENCRYPTION_KEY_ID`=12": " ENCRYPTED=YES ENCRYPTION_KEY_ID=12",
+		"ENCRYPTION='N' `ENCRYPTED`=NO":            "",
+	} {
+		if got := encryptionOf(shown); got != want {
+			t.Errorf("%s: got %q, want %q", shown, got, want)
+		}
+	}
+}

@@ -91,6 +91,9 @@ func (s *script) addToGroup(g *group, m *member) {
 		}
 	}
 	check := func(variable string, l *link, r reference, deferred bool) {
+		if s.req.AllowOrphans {
+			return
+		}
 		if deferred || s.survey.returns(r.token) {
 			variable = ""
 			s.batch.await(r.token)
@@ -179,7 +182,7 @@ func (s *script) probes(g *group) (statements []string) {
 	for _, p := range g.probes {
 		l := p.link
 		if p.variable == "" {
-			s.checkAtEnd(l, oneOf(quoteAll("c.", l.Columns), p.values), orphanMessage(l))
+			s.checkAtEnd(l, oneOf(quoteAll("c.", l.Columns), p.values), s.orphanMessage(l))
 			continue
 		}
 		statements = append(statements, skipFor(p.variable, p.skipped(g.shape))...)

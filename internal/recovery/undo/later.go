@@ -46,6 +46,13 @@ const (
 	whyParent  = "its parent row was removed"
 )
 
+// The script sees only the present rows. So it cannot tell a later change from a row that was an orphan before.
+const (
+	orphansAdvice = "For orphans from before the mistake: --allow-orphans"
+	whyHasChild   = "it has a child row. " + orphansAdvice
+	whyNoParent   = "its parent row is missing or new. " + orphansAdvice
+)
+
 // needs appends the conditions for undoing a change.
 func (c *change) needs(list []need) []need {
 	before, after := c.keys()

@@ -15,7 +15,7 @@ import (
 )
 
 // copier writes the script for Request.NewTable. That script creates a table for each layout of the chosen
-// rows, and changes no table that exists. So it needs neither definitions nor later changes.
+// rows, and changes no table that exists. So it works without definitions and later changes.
 type copier struct {
 	*job
 	reader rows.Reader
@@ -28,6 +28,7 @@ type copier struct {
 type newTable struct {
 	layout  *rows.Table
 	columns string // as in CREATE TABLE
+	options string // the same
 	wants   func(*rows.Reader) (matches, known bool)
 	plan    TablePlan
 }
@@ -66,6 +67,7 @@ func (c *copier) tableFor(ctx context.Context, tx *scan.Transaction, e *scan.Eve
 			"source has not logged their names (binlog_row_metadata=FULL), and %s", of, named.Why)
 	}
 	t := &newTable{layout: layout, wants: c.selection.Rows(layout), plan: TablePlan{Schema: layout.Schema}}
+	t.options = c.encryption(ctx, layout)
 	for i := range layout.Columns {
 		column := &layout.Columns[i]
 		name := cmp.Or(column.Name, fmt.Sprintf("column_%d", i+1))
@@ -81,6 +83,17 @@ func (c *copier) tableFor(ctx context.Context, tx *scan.Transaction, e *scan.Eve
 	}
 	c.byMap[string(body)], c.all = t, append(c.all, t)
 	return t, nil
+}
+
+// encryption returns the options that encrypt a copy like its original. The binlog does not have them.
+func (c *copier) encryption(ctx context.Context, layout *rows.Table) string {
+	def, err := c.Define(ctx, c.req.Account, layout.Schema, layout.Name)
+	if err != nil {
+		c.warn("it is unknown whether %s.%s was encrypted, so its copy gets the server's default. If it was, add "+
+			"that option to CREATE TABLE in the script (%v)", layout.Schema, layout.Name, err)
+		return ""
+	}
+	return def.Encryption
 }
 
 // forget makes the later rows of the tables that DDL has changed go into further new tables. An equal
@@ -174,7 +187,7 @@ func (c *copier) finish(ctx context.Context) error {
 		if t.plan.Insert > 0 {
 			c.plan.Tables = append(c.plan.Tables, t.plan)
 			packet(safe("CREATE TABLE " + t.sql() + " (kingbus_number BIGINT PRIMARY KEY, " +
-				"kingbus_transaction TEXT, kingbus_kind CHAR(6)" + t.columns + ") ENGINE = InnoDB"))
+				"kingbus_transaction TEXT, kingbus_kind CHAR(6)" + t.columns + ") ENGINE = InnoDB" + t.options))
 		}
 	}
 	packet("START TRANSACTION")

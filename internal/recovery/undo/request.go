@@ -28,6 +28,9 @@ type Request struct {
 	PlainSQL bool `json:"plain_sql,omitempty"`
 	// IgnoreCascades accepts that rows stay as they are which foreign keys have changed outside of the binlog.
 	IgnoreCascades bool `json:"ignore_cascades,omitempty"`
+	// AllowOrphans lets the script leave child rows without a parent, for rows that had none before the mistake.
+	// Later changes of parents and children still count if the binlog has them.
+	AllowOrphans bool `json:"allow_orphans,omitempty"`
 	// NewTable writes the old rows into new tables, and undoes nothing. It works after any DDL.
 	NewTable bool `json:"new_table,omitempty"`
 	// DryRun returns only the plan.

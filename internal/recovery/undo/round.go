@@ -224,7 +224,7 @@ func (r *round) report() string {
 		"SELECT 6 UNION SELECT 7)"
 	why := fmt.Sprintf("IFNULL(NULLIF(%s,''),CASE 1 WHEN @kingbus_key>>n&1 THEN '%s' WHEN @kingbus_child>>n&1 THEN "+
 		"'%s' WHEN @kingbus_parent>>n&1 THEN '%s' ELSE '%s' END)",
-		column(func(m *member) string { return m.why }), whyKey, whyChild, whyParent, whyChanged)
+		column(func(m *member) string { return m.why }), whyKey, whyHasChild, whyNoParent, whyChanged)
 	return "SELECT 'skipped' AS `kingbus undo`, " +
 		column(func(m *member) string { return strings.Map(visible, m.shape.String()) }) + " AS `table`, " +
 		column(func(m *member) string { return m.text.key }) + " AS `row`, " +

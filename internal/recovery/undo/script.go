@@ -451,11 +451,15 @@ func (s *script) epilogue() {
 		s.failUnless("NOT ("+passed+")", "the COMMIT has failed. Its error above has the outcome"),
 		s.failUnless(fmt.Sprintf("@kingbus_undo = %d", committed),
 			"ROLLED BACK. "+s.outcome()+". See the first error"))
+	causes := "later changes"
+	if s.hasForeignKeys() {
+		causes += " or foreign keys"
+	}
 	s.run(fmt.Sprintf("SELECT CONCAT_WS('. ', CONCAT_WS(', and ', "+
 		"CONCAT('COMMITTED: ', %d - @kingbus_skipped, ' row changes are undone'), "+
-		"IF(@kingbus_skipped, CONCAT(@kingbus_skipped, ' are left out because of later changes'), NULL)), "+
+		"IF(@kingbus_skipped, CONCAT(@kingbus_skipped, ' are left out because of %s'), NULL)), "+
 		"IF(@kingbus_split, CONCAT('Transactions that are undone only in part: ', @kingbus_split), NULL)) "+
-		"AS `kingbus undo` LIMIT 1", s.rows))
+		"AS `kingbus undo` LIMIT 1", s.rows, causes))
 	s.send()
 	s.print("DELIMITER ;\n")
 }

@@ -277,17 +277,29 @@ func (s *script) checkAtEnd(l *link, where, message string) {
 	}
 }
 
-func orphanMessage(l *link) string {
-	return fmt.Sprintf("a row of %s.%s has no parent row in %s.%s", l.Schema, l.Table, l.ParentSchema, l.ParentTable)
+func (s *script) orphanMessage(l *link) string {
+	return s.linkMessage("a row of %s.%s has no parent row in %s.%s", l.Schema, l.Table, l.ParentSchema, l.ParentTable)
+}
+
+// linkMessage returns the message of a guard for a foreign key. A rewind has no flag that turns it off.
+func (s *script) linkMessage(format string, args ...any) string {
+	message := fmt.Sprintf(format, args...)
+	if s.inversion != nil {
+		return message
+	}
+	return message + ". See --allow-orphans"
 }
 
 // foreignKeyGuards returns the statements that check foreign keys after a step, and keeps those for the end.
 // The server checks none, because that would run their cascades, and no order of rows satisfies a
 // cascading update.
 func (s *script) foreignKeyGuards(p *part) (after []string) {
+	if s.req.AllowOrphans {
+		return nil
+	}
 	t := p.shape.table
 	for i, l := range t.children {
-		message := fmt.Sprintf("a row of %s has a child row in %s.%s", t, l.Schema, l.Table)
+		message := s.linkMessage("a row of %s has a child row in %s.%s", t, l.Schema, l.Table)
 		if len(p.gone[i]) > 0 {
 			after = append(after, s.require(fmt.Sprintf("(SELECT COUNT(*) FROM %s WHERE %s LOCK IN SHARE MODE) = 0",
 				l.childSQL(), oneOf(quoteAll("", l.Columns), p.gone[i])), message))
@@ -302,7 +314,7 @@ func (s *script) foreignKeyGuards(p *part) (after []string) {
 			columns = l.columns
 		}
 		if len(p.adopted[i]) > 0 {
-			s.checkAtEnd(l, oneOf(t.columnsSQL("c.", columns), p.adopted[i]), orphanMessage(l))
+			s.checkAtEnd(l, oneOf(t.columnsSQL("c.", columns), p.adopted[i]), s.orphanMessage(l))
 		}
 	}
 	return after

@@ -36,6 +36,7 @@ func TestExamples(t *testing.T) {
 		t.Run("packet", s.testPacket)
 		t.Run("guards", s.testGuards)
 		t.Run("parents", s.testParents)
+		t.Run("orphans", s.testOrphans)
 		t.Run("triggers", s.testTriggers)
 		t.Run("groups", s.testGroups)
 		t.Run("whole rows", s.testWholeRows)

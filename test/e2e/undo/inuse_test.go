@@ -89,8 +89,8 @@ func (s *site) testSkipAtRun(t *testing.T) {
 		script := e.script(e.T, c.args(mistake, "--skip-changed")...)
 		e.write(`DELETE FROM orders WHERE id IN (2, 3); INSERT INTO items VALUES (41, 4);
 			INSERT INTO orders VALUES (6, 'ONE', 0)`)
-		names(e.T, e.run(e.T, c, script), "id=21, order_id=2\t\t"+mistake[0].gtid+"\tits parent row was removed",
-			mistake[1].gtid+"\ta child row was added",
+		names(e.T, e.run(e.T, c, script), "id=21, order_id=2\t\t"+mistake[0].gtid+"\tits parent row is missing",
+			mistake[1].gtid+"\tit has a child row",
 			"orders\tid=1\tnote='one'\tnote='it''s'\t"+mistake[2].gtid+"\tits unique key was used again",
 			"2 row changes are undone, and 5 are left out", "only in part: 2")
 		e.reject(e.T, c, script)

@@ -72,3 +72,25 @@ func (s *site) testParents(t *testing.T) {
 		e.wantRows(all)
 	})
 }
+
+// testOrphans: a row that had no parent before the mistake gets a true reason, and a way back.
+func (s *site) testOrphans(t *testing.T) {
+	setup := orders + items("") + "SET foreign_key_checks = 0; INSERT INTO items VALUES (91, 9)"
+	c := client{via: viaStdin}
+	for name, sql := range map[string]string{
+		"deleted": "DELETE FROM items; DELETE FROM orders", "moved": "UPDATE items SET order_id = 3",
+		"adopted": "INSERT INTO orders VALUES (8, 'eight', 0), (9, 'nine', 0)",
+	} {
+		s.example(t, name, setup, func(e *example) {
+			all, mistake := e.rows(), e.write(sql)
+			run := func(flags ...string) result { return e.run(e.T, c, e.script(e.T, c.args(mistake, flags...)...)) }
+			names(e.T, run(), "NOTHING IS CHANGED")
+			names(e.T, run("--skip-changed"), "before the mistake: --allow-orphans", "1 are left out", "foreign keys")
+			run("--skip-changed", "--allow-orphans")
+			e.wantRows(all)
+			mistake = e.write(sql)
+			run("--allow-orphans")
+			e.wantRows(all)
+		})
+	}
+}

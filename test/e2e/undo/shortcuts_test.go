@@ -58,8 +58,11 @@ func (s *site) testShortcuts(t *testing.T) {
 		s.example(t, c.name, setup, func(e *example) {
 			script := e.script(e.T, append(gtids(e.write(c.mistake)), c.flag)...)
 			e.write(c.later)
-			want := fmt.Sprintf("%d row changes are undone, and %d are left out because of later changes",
-				c.undone, c.skipped)
+			want := fmt.Sprintf(
+				"%d row changes are undone, and %d are left out because of later changes or foreign keys",
+				c.undone,
+				c.skipped,
+			)
 			if c.split > 0 {
 				want += fmt.Sprint(". Transactions that are undone only in part: ", c.split)
 			}
