@@ -266,8 +266,12 @@ func (s surface) addStoredTokens(d *daemon) {
 	d.readJSON("token list", &list)
 	s.add("token shared %s", list.Shared)
 	for _, t := range list.Tokens {
+		readOnly := "False"
+		if t.ReadOnly {
+			readOnly = "True"
+		}
 		line := fmt.Sprintf("token name=%s read_only=%s created=%s expires=%s",
-			t.Name, map[bool]string{true: "True", false: "False"}[t.ReadOnly], t.Created, t.Expires)
+			t.Name, readOnly, t.Created, t.Expires)
 		s.add("%s", strings.TrimSuffix(line, " expires="))
 	}
 }
