@@ -49,6 +49,7 @@ func Tools() []Tool {
 		{"zstd", "zstd", "a backup without kingbus"},
 		{"sysbench", "sysbench", "the endurance test"},
 		{"systemd-analyze", "systemd", "the system calls that the service may use"},
+		{"strace", "strace", "the files that a scratch server opens"},
 		{"groff", "groff-base", "the manual page"},
 	}
 }

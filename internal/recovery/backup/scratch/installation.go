@@ -1,7 +1,6 @@
 package scratch
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -34,24 +33,28 @@ func (p Program) installation(ctx context.Context, o Owner, parent string) (_ in
 		return installation{}, err
 	}
 	defer func() { err = errors.Join(err, dir.Remove()) }()
-	out, in, err := os.Pipe()
-	if err != nil {
-		return installation{}, err
+	var found installation
+	c := Command{Path: p.Path, Owner: o, Writable: []string{dir.Path}}
+	if !p.MariaDB() {
+		if found, err = findLaunch(ctx, c); err != nil {
+			return found, err
+		}
 	}
-	defer func() { _ = out.Close() }()
-	args := []string{"--no-defaults", "--datadir=" + dir.Path, "--verbose", "--help"}
-	running, err := Command{Path: p.Path, Args: args, Owner: o, Writable: []string{dir.Path}, Stdout: in}.start()
-	_ = in.Close()
-	if err != nil {
-		return installation{}, err
+	c.Args = []string{"--no-defaults", "--datadir=" + dir.Path, "--verbose", "--help"}
+	if found.hasManifest() { // even the help would load its keyring
+		link := filepath.Join(dir.Path, "mysqld")
+		if err := os.Symlink(found.binary, link); err != nil {
+			return found, err
+		}
+		c.Args = append(c.Args, "--basedir="+filepath.Dir(filepath.Dir(found.binary))) // the default of the binary
+		c = found.through(link, c)
 	}
-	defer running.kill()
-	defer context.AfterFunc(ctx, running.kill)()
-	// The help is longer than a pipe, so the server still runs after its first byte.
-	help := bufio.NewReader(out)
-	_, _ = help.Peek(1)
-	found := launchOf(running.pid, p.Path, args)
-	text, err := io.ReadAll(io.LimitReader(help, 16<<20))
+	var text []byte
+	var log string
+	err = c.read(ctx, func(running *process, out io.Reader) {
+		text, _ = io.ReadAll(io.LimitReader(out, 16<<20)) // a text that ends early lacks the directories
+		log = running.log.quote()
+	})
 	for _, line := range directoryLine.FindAllStringSubmatch(string(text), -1) {
 		if line[1] == "basedir" {
 			found.baseDir = line[2]
@@ -59,13 +62,51 @@ func (p Program) installation(ctx context.Context, o Owner, parent string) (_ in
 			found.pluginDir = line[2]
 		}
 	}
-	if err = errors.Join(err, context.Cause(ctx)); err == nil && found.pluginDir == "" {
-		err = fmt.Errorf("%s --verbose --help names no plugin-dir. Its log says:%s", p.Path, running.log.quote())
+	if err == nil && found.pluginDir == "" {
+		err = fmt.Errorf("%s --verbose --help names no plugin-dir. Its log says:%s", p.Path, log)
 	}
 	if err == nil && p.known != nil {
 		*p.known = found
 	}
 	return found, err
+}
+
+// read runs the command until f returns.
+func (c Command) read(ctx context.Context, f func(running *process, out io.Reader)) error {
+	out, in, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = out.Close() }()
+	c.Stdout = in
+	running, err := c.start()
+	_ = in.Close()
+	if err != nil {
+		return err
+	}
+	defer running.kill()
+	defer context.AfterFunc(ctx, running.kill)()
+	f(running, out)
+	return context.Cause(ctx)
+}
+
+// findLaunch finds out how a program starts MySQL. The server only prints its options. They are longer than a pipe,
+// so it still runs after their first byte.
+func findLaunch(ctx context.Context, c Command) (found installation, _ error) {
+	long := "--init-connect=" + strings.Repeat("x", 100<<10)
+	c.Args = []string{"--defaults-file=" + os.DevNull, "--print-defaults", long, "--version"}
+	err := c.read(ctx, func(running *process, out io.Reader) {
+		_, _ = out.Read(make([]byte, 1))
+		found = launchOf(running.pid, c.Path, c.Args)
+	})
+	return found, err
+}
+
+// through returns a command of the program that starts a link to its binary instead.
+func (i installation) through(link string, c Command) Command {
+	line := slices.Concat(i.loader, []string{link}, c.Args, i.options)
+	c.Path, c.Args, c.env = line[0], line[1:], i.env
+	return c
 }
 
 // launchOf finds out how a process with these arguments has started the server.

@@ -126,5 +126,5 @@ func (s *Server) options(here installation) []string {
 			"--loose-group-replication-start-on-boot=OFF", "--loose-mysql-native-password=ON")
 		args = append(args, noPolicy...)
 	}
-	return slices.Concat(args, permissive, s.pluginOptions(here), s.cfg.Args)
+	return slices.Concat(args, permissive, s.pluginOptions(here), s.cfg.Args, s.keyringOptions())
 }

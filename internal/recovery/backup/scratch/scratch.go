@@ -3,8 +3,8 @@
 //
 // A copy still has the channels, events and paths of its original. Three things keep it away from them:
 //
-//   - The server reads no option file and no persisted variable. It has no port, starts no channel and no
-//     event, and loads no engine for remote tables.
+//   - The server reads no option file, no persisted variable, and no keyring of the installation. It has no
+//     port, starts no channel and no event, and loads no engine for remote tables.
 //   - Inspect refuses a directory whose files lead elsewhere.
 //   - Landlock limits where the server can write and connect, as far as the kernel can. See Unconfined.
 //
@@ -156,23 +156,25 @@ func (s *Server) start(ctx context.Context) (err error) {
 		Path: s.cfg.Program.Path, Owner: s.cfg.Owner, Writable: []string{s.temp.Path, s.run.Path, s.cfg.DataDir},
 		Ports: []uint16{s.Target().Port},
 	}
-	if r := s.cfg.Recipient; r != nil {
-		c.Args = append(s.common(), "--initialize-insecure", "--innodb-flush-method=nosync", "--innodb-doublewrite=OFF",
-			"--innodb-flush-log-at-trx-commit=0", "--innodb-log-writer-threads=OFF")
-		if err := c.Run(ctx); err != nil {
-			return err
-		}
-		const dns = 53 // the resolver may also need a Unix socket
-		c.Writable, c.Ports, c.Sockets = append(c.Writable, r.Dir), []uint16{r.Port, dns}, true
-	}
 	here, err := s.cfg.Program.installation(ctx, s.cfg.Owner, s.temp.Path)
 	if err != nil {
 		return err
 	}
-	c.Args = s.options(here)
-	if err := s.addKeyring(&c, here); err != nil {
+	with, err := s.isolate(here)
+	if err != nil {
 		return err
 	}
+	if r := s.cfg.Recipient; r != nil {
+		c.Writable = append(c.Writable, r.Dir)
+		args := append(s.common(), "--initialize-insecure", "--innodb-flush-method=nosync", "--innodb-doublewrite=OFF",
+			"--innodb-flush-log-at-trx-commit=0", "--innodb-log-writer-threads=OFF")
+		if err := with(c, args).Run(ctx); err != nil {
+			return err
+		}
+		const dns = 53 // the resolver may also need a Unix socket
+		c.Ports, c.Sockets = []uint16{r.Port, dns}, true
+	}
+	c = with(c, s.options(here))
 	if err = s.launch(ctx, c); err == nil || !s.cfg.RollBack || !s.process.said(" prepared transactions!") {
 		return err
 	}
@@ -196,7 +198,7 @@ func (s *Server) launch(ctx context.Context, c Command) (err error) {
 		err := mysqlctl.Dialer(s.Dial).On(ctx, s.Target(), func(mysqlctl.Conn) error { return nil })
 		switch {
 		case err == nil:
-			return s.On(ctx, func(c mysqlctl.Conn) error { return detach(ctx, c) })
+			return s.On(ctx, func(c mysqlctl.Conn) error { return errors.Join(s.checkKeyring(ctx, c), detach(ctx, c)) })
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case s.process.endsWithin(50 * time.Millisecond):
