@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -34,16 +35,19 @@ func (l *implicits) read(ctx context.Context, c instance.Querier) (grown bool, _
 			return false, err
 		}
 		for _, row := range rows {
-			x := implicit{table: scan.Name{Schema: row["db"], Table: row["t"]}, on: scan.Insert}
+			x := implicit{table: scan.Name{Schema: row["db"], Table: row["t"]}}
 			what, body := "may take a default", strings.ReplaceAll(row["body"], `\'`, "'") // as MySQL shows quotes
 			if x.trigger = row["name"] != ""; x.trigger {
 				what = "fires the trigger " + quoted(scan.Name{Schema: row["db"], Table: row["name"]})
-				x.on, body = scan.Kind(strings.ToLower(row["kind"])), row["body"]
+				body = row["body"]
 			}
 			why := scan.VaryingValue(body)
 			x.why = what + " that " + why
-			if why != "" && !slices.Contains(*l, x) {
-				*l, grown = append(*l, x), true
+			events := cmp.Or(strings.ToLower(row["kind"]), string(scan.Insert)) // MariaDB 12 has lists of them
+			for _, x.on = range []scan.Kind{scan.Insert, scan.Update, scan.Delete} {
+				if why != "" && strings.Contains(events, string(x.on)) && !slices.Contains(*l, x) {
+					*l, grown = append(*l, x), true
+				}
 			}
 		}
 	}

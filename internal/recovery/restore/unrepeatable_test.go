@@ -1,11 +1,13 @@
 package restore
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/scan"
 	"kingbus/test/kit/historytest"
 )
@@ -84,6 +86,33 @@ func TestFulltexts(t *testing.T) {
 		}
 		if got := f.doubts().About(scan.Name{Schema: "d", Table: "t"}); (len(got) > 0) != want {
 			t.Errorf("%s: got %v", statements, got)
+		}
+	}
+}
+
+// severalEvents is a MariaDB 12 with a trigger for INSERT OR DELETE.
+type severalEvents struct{}
+
+func (severalEvents) Query(context.Context, string) (*wire.Result, error) {
+	res := &wire.Result{Rows: [][][]byte{nil}}
+	for name, value := range map[string]string{
+		"db": "d", "t": "t", "kind": "INSERT,DELETE", "name": "note", "body": "SET @a = UUID()",
+	} {
+		res.Columns, res.Rows[0] = append(res.Columns, wire.Column{Name: name}), append(res.Rows[0], []byte(value))
+	}
+	return res, nil
+}
+
+func TestTriggerForSeveralEvents(t *testing.T) {
+	var hidden implicits
+	if _, err := hidden.read(t.Context(), severalEvents{}); err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]bool{
+		"INSERT t VALUES ()": true, "DELETE FROM t": true, "UPDATE t SET a = 1": false,
+	} {
+		if got := hidden.of(&scan.Statement{Schema: "d", Text: text}); got.trigger != want {
+			t.Errorf("%s: got %+v", text, got)
 		}
 	}
 }
