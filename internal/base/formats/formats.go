@@ -108,6 +108,7 @@ func settings() []Record {
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
 		{Setting, NeedsKey, 8, nil, "when the source has got tablespaces or plugins that stop the replay of a backup"},
+		{Setting, StopsKey, 9, nil, "the statements and incidents in the binlog that stop the replay of a backup"},
 		{Setting, "password/", 7, nil, "the present and the next password from a rotation, by user"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
 		{Setting, TokenPrefix, 8, nil, "a [named token](../tokens.md) with the SHA-256 of its secret, by name"},
@@ -148,6 +149,9 @@ const PartialKey = "partial"
 
 // NeedsKey is the setting that ends the ranges of earlier backups. The archive has a copy, for their list.
 const NeedsKey = "replay-needs"
+
+// StopsKey is like NeedsKey, for what the binlog itself shows.
+const StopsKey = "replay-stops"
 
 func reports() []Record {
 	return []Record{

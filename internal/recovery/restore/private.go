@@ -164,6 +164,8 @@ func (g Goal) await(ctx context.Context, c mysqlctl.Conn, show func(looked)) (st
 		switch {
 		case left == 0:
 			return st, nil
+		case !st.Running && st.Failed != "" && st.Failed != st.Waits && g.importsNext(ctx, st):
+			return st, fmt.Errorf("%w: IMPORT TABLESPACE needs a file that is in no binlog: %s", ErrApply, st.Failed)
 		case !st.Running && st.LacksResources:
 			return st, refuse("check the disk space, the memory and the limit of open files on this machine",
 				"the server cannot continue: %s", st.Failed)
@@ -187,6 +189,20 @@ func (g Goal) await(ctx context.Context, c mysqlctl.Conn, show func(looked)) (st
 		case <-time.After(lookEvery):
 		}
 	}
+}
+
+// importsNext reports whether the next transaction of a server imports a tablespace. The server's error looks like
+// a fault of its machine.
+func (g Goal) importsNext(ctx context.Context, st looked) (imports bool) {
+	// If the binlog cannot be read, the server's error stands.
+	_ = g.eachLacking(ctx, st.Executed, func(in *scan.Reader, _ *scan.Transaction) (bool, error) {
+		return false, eachEvent(in, func(e *scan.Event) {
+			if e.Statement != nil && !e.Statement.Comment {
+				imports, _ = e.Statement.UsesFiles()
+			}
+		})
+	})
+	return imports
 }
 
 // probe reads the next transaction that a server needs. The server itself would wait for ever if the archive

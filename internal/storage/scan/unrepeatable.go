@@ -141,7 +141,7 @@ func (p parser) varyingRows(numbered bool) string {
 // varyingColumns judges the clauses of ALTER TABLE. A column that becomes AUTO_INCREMENT gets numbers only in place
 // of NULL and 0. The statement does not show whether it was one before, as in a change from INT to BIGINT.
 func (p parser) varyingColumns() (weak string) {
-	if p.has("IMPORT TABLESPACE", "IMPORT PARTITION") {
+	if p.imports() {
 		return "takes its rows from a file"
 	}
 	addsKey := p.has("PRIMARY KEY", "UNIQUE", "KEY", "ADD INDEX", "SERIAL")

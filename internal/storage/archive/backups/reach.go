@@ -29,6 +29,7 @@ type Binlog struct {
 	// Version is that of the present source. Needs may be nil.
 	Version string
 	Needs   *Needs
+	Stops   Stops
 }
 
 // Range is an unbroken range of moments that can be restored.
@@ -60,9 +61,10 @@ type Judged struct {
 
 // Inventory is a Listing whose backups were compared with the binlog.
 type Inventory struct {
-	// These two are for Replayable.
+	// These three are for Replayable.
 	writers []writer
 	needs   *Needs
+	stops   Stops
 
 	Backups    []Judged
 	Damaged    []Damage
@@ -74,6 +76,7 @@ type Inventory struct {
 // Judge finds the moments that each backup restores. It reads nothing.
 func (l Listing) Judge(in Binlog) Inventory {
 	out := Inventory{Damaged: l.Damaged, Unfinished: l.Unfinished, writers: in.writers(), needs: in.Needs}
+	out.stops = in.Stops
 	first, end := in.ends()
 	before := l.beforeImports(in)
 	for _, b := range l.Backups {

@@ -9,7 +9,7 @@ import (
 	release "kingbus/internal/mysql/version"
 )
 
-// Replayable returns the inventory without the moments after an upgrade of the source, or after a Change, that a
+// Replayable returns the inventory without the moments after an upgrade of the source, a Stop or a Change, that a
 // backup cannot replay. Retention ignores these limits, because other ways lead from such a backup to those moments.
 func (v Inventory) Replayable() Inventory {
 	v.Backups = slices.Clone(v.Backups)
@@ -19,6 +19,13 @@ func (v Inventory) Replayable() Inventory {
 			if replayed && b.Server.Before(w.version) {
 				v.Backups[i].end(w.after, fmt.Sprintf("it is of version %.40s, and %.40s has written the later binlog",
 					b.Server.Version, w.version))
+			}
+		}
+	}
+	for _, s := range v.stops {
+		for i, b := range v.Backups {
+			if s.stops(b.Manifest) {
+				v.Backups[i].end(s.Time, s.String())
 			}
 		}
 	}

@@ -44,6 +44,7 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 		Imports: stream.ParseImports(state.Settings[stream.ImportsKey]), Imported: state.Imported,
 		Keys: a.IdentityIDs(), Version: state.Source.Version,
 		Needs: backups.ParseNeeds(state.Settings[formats.NeedsKey]),
+		Stops: backups.ParseStops(state.Settings[formats.StopsKey]),
 	}
 	if in.Histories, err = state.Histories(); err != nil {
 		return v, p, err

@@ -63,6 +63,7 @@ func (u *Uploader) inventory(st stream.Status, ids []string) (backups.Inventory,
 	}
 	if len(l.Backups) > 0 {
 		in.Version, in.Needs = st.Source.Version, backups.ParseNeeds(u.Stream.Settings().Values[formats.NeedsKey])
+		in.Stops = backups.ParseStops(u.Stream.Settings().Values[formats.StopsKey])
 		in.Head, in.Open = u.Archive.Split()
 		all, recent := u.summarize(in.Head, in.Open, st.Files, ids)
 		in.Unusable = inspect.Unusable(u.gaps(recent, st.Files), all.locked.Newest, u.Archive.Audited().Lacks)

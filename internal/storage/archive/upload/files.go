@@ -194,7 +194,7 @@ func (t *term) send(ctx context.Context, f stream.File, next string, purged gtid
 		}
 		defer func() { _ = body.Close() }() // always nil
 		s.file, s.err = t.Archive.PutContents(ctx, t.writer, f.Name, time.Unix(f.Ended, 0),
-			archive.Source{UUID: f.Writer}, body)
+			archive.Source{UUID: f.Writer}, t.findingStops(ctx, body, f.Name, 0))
 		if next != s.file.Following() && (binlog.Position{File: next}).After(binlog.Position{File: f.Name}) {
 			s.file.Next = next
 		}
@@ -259,7 +259,7 @@ func (t *term) storePart(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		err = t.Archive.PutPart(ctx, t.writer, f.Name, span, body)
+		err = t.Archive.PutPart(ctx, t.writer, f.Name, span, t.findingStops(ctx, body, f.Name, span.From))
 		_ = body.Close() // always nil
 		if err != nil {
 			return err
