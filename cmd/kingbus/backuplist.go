@@ -82,6 +82,9 @@ func writeBackups(out io.Writer, l inspect.BackupList) error {
 			fmt.Fprintf(w, "%s: %s\n", b.ID, printable(b.Limit))
 		}
 	}
+	for _, r := range l.Unproven {
+		fmt.Fprintf(w, "no test has proven %s\n", inspect.RangeText(r))
+	}
 	if s := l.Summary; s.Any() {
 		fmt.Fprintf(w, "%s, stored as %s in %s\n%s\n", count(s.Count, "backup"), config.FormatSize(s.Bytes),
 			printable(l.URL), printable(s.Tested()))

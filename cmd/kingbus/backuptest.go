@@ -12,11 +12,15 @@ import (
 
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/restore/standalone"
+	"kingbus/internal/storage/archive/inspect"
 )
 
-const backupTestHelp = `Restore the previous backup on a scratch server, replay the binlog up to the newest backup, and
-compare each table. Then read the newest backup back. That proves the key, both backups and each
-transaction between them. The command also verifies the pages of both backups.
+const backupTestHelp = `Restore a backup on a scratch server, replay the binlog up to the newest backup, and compare each
+table. Then read the newest backup back. That proves the key, both backups and each transaction
+between them. The command also verifies the pages of both backups.
+
+A test begins where the last completed one has ended, and the first test at the oldest backup. A
+range that has failed, or was skipped, stays unproven. --from-backup and --backup test it again.
 
 If no earlier backup fits, as after an upgrade or a new history, the command restores the newest
 one, compares its tables, and replays the rest of the binlog.
@@ -35,6 +39,8 @@ func backupTestCommand(p process) *cobra.Command {
 	}
 	p.patience = storeWaitFlag(cmd, p)
 	id := cmd.Flags().String("backup", "", "test the backup with this `ID` (default: the newest one)")
+	since := cmd.Flags().String("from-backup", "",
+		"replay from the backup with this `ID` (default: where the last test has ended)")
 	ignored := cmd.Flags().StringArray("ignore-table", nil,
 		"do not compare the tables of this `PATTERN`, like shop.cache or 'tmp.*'; the stored result has it unencrypted")
 	var server scratchFlags
@@ -58,7 +64,7 @@ func backupTestCommand(p process) *cobra.Command {
 		defer func() { err = withCode(exitFailed, errors.Join(err, from.Close())) }()
 		show, end := backupProgress(p)
 		t, err := from.Test(ctx, backup.Request{
-			Backup: *id, Dir: server.workDir, Mysqld: server.mysqld, RunAs: server.runAs, Progress: show,
+			Backup: *id, Since: *since, Dir: server.workDir, Mysqld: server.mysqld, RunAs: server.runAs, Progress: show,
 		}, ignore)
 		end()
 		if err != nil {
@@ -79,6 +85,14 @@ func printTested(out io.Writer, t backup.Tested) error {
 		took := time.Duration(t.RestoreSeconds * float64(time.Second)).Round(time.Second)
 		fmt.Fprintf(w, "restored\t%s and %s, in %s\n", t.Restored, count(t.Replayed, "transaction"), took)
 		fmt.Fprintf(w, "tables\t%d of %d equal\n", t.Equal, t.Tables)
+	}
+	if !t.Proven.From.IsZero() {
+		fmt.Fprintf(w, "proven\t%s\n", inspect.RangeText(t.Proven))
+	} else if t.Passed() {
+		fmt.Fprintln(w, "proven\tonly the data of this backup")
+	}
+	for _, r := range t.Unproven {
+		fmt.Fprintf(w, "unproven\t%s\n", inspect.RangeText(r))
 	}
 	for _, d := range t.Differences {
 		fmt.Fprintf(w, "DIFFERS\t%s: %s\n", printable(d.Table), d.How)

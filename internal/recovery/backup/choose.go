@@ -23,6 +23,8 @@ type Request struct {
 	Moment restore.Moment
 	// Backup is the ID of the backup, or "" for the newest one that leads to the moment.
 	Backup string
+	// Since is the ID of the backup that a test restores, or "".
+	Since string
 	// Dir is the parent of the temporary directory. "" is scratch.DefaultParent.
 	Dir string
 	// Mysqld and RunAs are the arguments of scratch.Find and scratch.FindOwner.
@@ -66,7 +68,7 @@ type choice struct {
 	tests  bool // it is part of a test
 
 	listed []backups.Backup // all of the archive
-	left   []backups.Backup // oldest first
+	left   []backups.Backup // the best one last
 	passed []error          // why backups cannot be used, except that they are newer than the moment
 	newer  *backups.Backup  // the oldest one that is newer
 }

@@ -34,6 +34,10 @@ type Tested struct {
 	// Replayed is the number of transactions in the replay.
 	Replayed uint64   `json:"replayed"`
 	Warnings []string `json:"warnings,omitempty"`
+	// Proven is the time whose replay has given the tables of the newest backup. Unproven are the times between
+	// backups that no test has proven, also not this one.
+	Proven   backups.Range   `json:"proven,omitzero"`
+	Unproven []backups.Range `json:"unproven,omitempty"`
 
 	ignore search.Tables
 }
@@ -44,9 +48,10 @@ type Difference struct {
 	How   string `json:"how"`
 }
 
-// Test restores the previous backup up to the newest one, and compares all tables. Without such a backup, it
+// Test restores an earlier backup up to the newest one, and compares all tables. Without such a backup, it
 // restores the newest one to the end of its history. It does not use Request.Moment. Request.Backup names
 // another backup than the newest. The comparison leaves out the tables that ignore matches: see ParseIgnored.
+// The replay begins where the last completed test has ended, or at Request.Since.
 //
 // An error means that the test says nothing about the backups, as without a key or with a full disk.
 func (a *Archive) Test(ctx context.Context, r Request, ignore string) (t Tested, err error) {
@@ -77,11 +82,16 @@ func (a *Archive) Test(ctx context.Context, r Request, ignore string) (t Tested,
 	if i > 0 && len(earlier) == 0 {
 		t.Alone = "the earlier backups lack imported rows, which are in no binlog"
 	}
+	if earlier, err = a.starts(ctx, earlier, all.Backups[i], r.Since); err != nil {
+		return t, err
+	}
+	withBinlog := slices.DeleteFunc(slices.Clone(all.Backups), a.outlives)
 	if i < len(all.Backups)-1 && a.outlives(all.Backups[i]) { // a long-term backup
 		a, earlier, t.Alone = a.withoutBinlog(), nil, "the archive no longer has its binlog"
 	}
 	err = a.test(ctx, r, earlier, all.Backups[i], &t)
-	if failureOf(err) == corrupt && t.Alone == "" && i > 0 && all.Backups[i-1].FoundCorrupt() {
+	start, _ := all.Find(t.Restored)
+	if failureOf(err) == corrupt && t.Alone == "" && start.FoundCorrupt() {
 		t.Alone = "the test of the previous backup has already found a corrupt object: " + err.Error()
 		err = a.test(ctx, r, nil, all.Backups[i], &t)
 	}
@@ -93,10 +103,15 @@ func (a *Archive) Test(ctx context.Context, r Request, ignore string) (t Tested,
 		t.Failure = "tables differ"
 	case err != nil:
 		if t.Failure, t.Cause = failureOf(err), err.Error(); t.Failure == "" {
+			if t.Alone == "" && t.Restored != "" && t.Restored != all.Backups[i-1].ID {
+				err = fmt.Errorf("from the backup %s on (--from-backup %s replays less): %w", t.Restored,
+					all.Backups[i-1].ID, err)
+			}
 			return t, err
 		}
 		t.Corrupt = t.Failure == corrupt
 	}
+	t.noteRanges(withBinlog)
 	return t, nil
 }
 
@@ -150,6 +165,7 @@ func withImports(earlier []backups.Backup, newest backups.Backup, imports stream
 }
 
 // test tests the newest backup. If it finds t.Alone set, that is the reason why earlier is empty.
+// It tries the earlier backups from the last to the first.
 func (a *Archive) test(
 	ctx context.Context, r Request, earlier []backups.Backup, newest backups.Backup, t *Tested,
 ) error {
@@ -166,13 +182,16 @@ func (a *Archive) test(
 		return err
 	}
 	c.left = earlier
+	if len(earlier) > 0 { // a failure of the plan is about this range
+		t.Restored = earlier[len(earlier)-1].ID
+	}
 	p, err := c.next(ctx)
 	// A gap or a new history only ends the range of the previous backup. Damage must not go unnoticed.
 	if len(c.passed) > 0 && isDamage(c.passed[0]) {
 		return c.passed[0]
 	}
 	if errors.As(err, new(unfit)) {
-		t.Alone = cmp.Or(t.Alone, "there is no earlier backup")
+		t.Restored, t.Alone = "", cmp.Or(t.Alone, "there is no earlier backup")
 		if len(c.passed) > 0 {
 			t.Alone = c.passed[0].Error()
 		}

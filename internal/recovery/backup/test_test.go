@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"kingbus/internal/storage/archive/backups"
 )
 
 // TestNotCompared: a result names each table that it leaves out.
@@ -24,5 +26,28 @@ func TestNotCompared(t *testing.T) {
 	}
 	if text := got.Outcome(); !strings.Contains(text, `1 of 2 tables equal, 3 left out (--ignore-table "tmp.*,`) {
 		t.Error(text)
+	}
+}
+
+// TestOrderStarts has a letter for each earlier backup: t for a tested one, and upper case for a blocked one.
+func TestOrderStarts(t *testing.T) {
+	for earlier, want := range map[string]string{
+		"": "", "tt": "10", "ttu": "120", "tutuu": "23410", "uuu": "012", "UUuu": "2310", "Tu": "10", "TU": "10",
+	} {
+		all, blocked := make([]backups.Backup, len(earlier)), map[string]bool{}
+		for i, letter := range earlier {
+			all[i].ID = fmt.Sprint(i)
+			blocked[all[i].ID] = letter < 'a'
+			if letter == 't' || letter == 'T' {
+				all[i].Tests = []backups.Result{{Failure: "a failed test is completed too"}}
+			}
+		}
+		tried := ""
+		for _, b := range orderStarts(all, func(b backups.Backup) bool { return blocked[b.ID] }) {
+			tried = b.ID + tried
+		}
+		if tried != want {
+			t.Errorf("%s: got %s, want %s", earlier, tried, want)
+		}
 	}
 }

@@ -108,17 +108,14 @@ func (s *Summary) Tested() string {
 // proves only later moments. Retention ignores this, because such a backup may still be the best one.
 func (v Inventory) withoutFailed() []Judged {
 	all := slices.Clone(v.Backups)
-	for i, b := range v.Backups {
-		if len(b.Tests) == 0 || b.Tests[len(b.Tests)-1].Passed() {
-			continue
-		}
-		if b.FoundCorrupt() && i < len(all)-1 && !v.restoredSince(b.Backup) { // the next test may pass without it
+	for i, r := range lastTests(v.listed()) {
+		b := all[i].Backup
+		if b.FoundCorrupt() && i < len(all)-1 && !v.restoredSince(b) { // the next test may pass without it
 			all[i].Range = Range{}
 		}
-		restored := b.Tests[len(b.Tests)-1].Restored
-		if from := slices.IndexFunc(all[:i], func(j Judged) bool { return j.ID == restored }); from >= 0 {
+		if r != nil && !r.Passed() {
 			for k := range i {
-				all[k].limit(all[from].Committed, "")
+				all[k].limit(all[i-1].Committed, "")
 			}
 		}
 	}

@@ -19,6 +19,8 @@ type BackupList struct {
 	Backups []ListedBackup  `json:"backups"`
 	// Unfinished are being made, or were interrupted.
 	Unfinished []ListedBackup `json:"unfinished,omitempty"`
+	// Unproven are the times between backups whose replay no test has proven.
+	Unproven []backups.Range `json:"unproven,omitempty"`
 }
 
 // ListedBackup is a backup with its tests, oldest first. It has no Manifest if that is corrupt or missing.
@@ -39,7 +41,7 @@ type ListedBackup struct {
 // ListBackups returns the result of Backups as a list. It returns the list also with ErrUncertain.
 func ListBackups(ctx context.Context, a *archive.Archive, now time.Time) (BackupList, error) {
 	v, plan, err := Backups(ctx, a, now)
-	l := BackupList{URL: a.Store.String(), Summary: v.Summary(now), Backups: []ListedBackup{}}
+	l := BackupList{URL: a.Store.String(), Summary: v.Summary(now), Backups: []ListedBackup{}, Unproven: v.Unproven()}
 	for _, d := range v.Damaged {
 		l.Backups = append(l.Backups,
 			ListedBackup{ID: d.ID, Limit: d.Err.Error(), Tests: d.Tests, Stays: plan.Stays[d.ID]})

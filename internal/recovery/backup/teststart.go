@@ -1,0 +1,71 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"kingbus/internal/base/formats"
+	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/backups"
+)
+
+// starts returns the earlier backups from which a test can reach the newest one, the best one last. since is the
+// operator's choice, or "".
+func (a *Archive) starts(
+	ctx context.Context, earlier []backups.Backup, newest backups.Backup, since string,
+) ([]backups.Backup, error) {
+	if since != "" {
+		b, found := backups.Listing{Backups: earlier}.Find(since)
+		if !found {
+			return nil, fmt.Errorf("--from-backup: no backup %q leads to %s: see `kingbus backup list`", since,
+				newest.ID)
+		}
+		return []backups.Backup{b}, nil
+	}
+	state, err := a.state(ctx)
+	if err != nil && !errors.Is(err, archive.ErrNoState) {
+		return nil, err
+	}
+	known := backups.Binlog{
+		Needs: backups.ParseNeeds(state.Settings[formats.NeedsKey]),
+		Stops: backups.ParseStops(state.Settings[formats.StopsKey]),
+	}
+	return orderStarts(earlier, func(b backups.Backup) bool {
+		return a.outlives(b) || known.StopsBetween(b.Manifest, newest.Manifest)
+	}), nil
+}
+
+// orderStarts sorts backups so that the best start of a test is last. That is where the last completed test has
+// ended, or else the oldest backup. Then come the later backups, which skip some binlog, and then the earlier ones.
+// A blocked backup gives way to a later one.
+func orderStarts(earlier []backups.Backup, blocked func(backups.Backup) bool) []backups.Backup {
+	best := 0
+	for i, b := range earlier {
+		if len(b.Tests) > 0 {
+			best = i
+		}
+	}
+	for best < len(earlier)-1 && blocked(earlier[best]) {
+		best++
+	}
+	order := slices.Clone(earlier)
+	slices.Reverse(order[best:])
+	return order
+}
+
+// noteRanges completes a test with the times that it has proven, and those that stay unproven.
+func (t *Tested) noteRanges(all []backups.Backup) {
+	all = slices.Clone(all)
+	for i, b := range all {
+		if b.ID != t.Backup {
+			continue
+		}
+		all[i].Tests = append(slices.Clip(b.Tests), t.Result)
+		if from, found := (backups.Listing{Backups: all[:i]}).Find(t.Restored); found && t.Passed() {
+			t.Proven = backups.Range{From: from.Committed, To: b.Committed}
+		}
+	}
+	t.Unproven = backups.Unproven(all)
+}
