@@ -82,6 +82,8 @@ If the upload fails, the copy stays in --work-dir until the next backup. --resum
 	flags.BoolVar(&r.resume, "resume", false, "upload the copy that a failed upload has left in --work-dir")
 	flags.Var((*durationValue)(&r.cfg.ResumeWithin), "resume-within",
 		"like --resume if there is a copy up to this age; otherwise, make a new copy")
+	flags.Var((*durationValue)(&r.cfg.OnceWithin), "once-within",
+		"for timers: copy nothing if another machine's timer, begun up to this long ago, makes a backup")
 	flags.Var((*bandwidth)(&r.cfg.Bandwidth), "copy-bandwidth", "copy at most this `SIZE` per second, like 50MiB")
 	flags.Var((*bandwidth)(&r.uploadLimit), "upload-bandwidth", "upload at most this `SIZE` per second, as stored")
 	r.scratch.add(flags)
@@ -105,6 +107,9 @@ If the upload fails, the copy stays in --work-dir until the next backup. --resum
 			signal.Stop(ctrlC)
 		})
 		m, err := r.run(ctx, settings)
+		if other := (*backup.MadeElsewhere)(nil); errors.As(err, &other) {
+			return out.result(other.Backup, "nothing was copied: "+printable(other.Error()))
+		}
 		if err != nil && ctx.Err() != nil {
 			err = errors.New("interrupted")
 		}

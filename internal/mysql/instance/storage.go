@@ -10,8 +10,12 @@ import (
 
 // BackupGrants returns the privileges with which `kingbus backup create` judges and copies the server.
 func (s State) BackupGrants() string {
-	if s.MariaDB() {
-		return "RELOAD, PROCESS, LOCK TABLES, BINLOG MONITOR, SLAVE MONITOR"
+	const maria = "RELOAD, PROCESS, LOCK TABLES, BINLOG MONITOR, SLAVE MONITOR"
+	switch {
+	case s.MariaDB() && s.Has("rocksdb_create_checkpoint"): // mariadb-backup sets it
+		return maria + ", SUPER"
+	case s.MariaDB():
+		return maria
 	}
 	return "BACKUP_ADMIN, PROCESS, REFERENCES, REPLICATION CLIENT"
 }
@@ -80,6 +84,7 @@ func (s State) ReadStorage(ctx context.Context, c Conn) (st Storage, _ error) {
 	st.Encrypted, err = Column(ctx, c, encrypted+" LIMIT 1000")
 	for _, name := range []string{
 		"innodb_redo_log_encrypt", "innodb_undo_log_encrypt", "innodb_encrypt_log", "aria_encrypt_tables",
+		"innodb_sys_tablespace_encrypt",
 	} {
 		if s.On(name) {
 			st.Encrypted = append(st.Encrypted, name)

@@ -25,13 +25,15 @@ func (c *creation) cloneLimits() []string {
 //
 // The tool's own --throttle counts reads instead of bytes. With it, each small file would prolong the lock at the
 // end of the copy as much as 10 MiB.
-func (c *creation) limited(ctx context.Context, tool scratch.Command) (run func() error, _ error) {
-	if c.Bandwidth == 0 {
+//
+// RocksDB always needs this stream. Otherwise, the copy would have hard links to the files of the server.
+func (c *creation) limited(ctx context.Context, tool scratch.Command, d *donor) (run func() error, _ error) {
+	if c.Bandwidth == 0 && !d.plugins.Has("rocksdb") {
 		return func() error { return tool.Run(ctx) }, nil
 	}
 	mbstream, err := c.server.Program.Tool("mbstream")
 	if err != nil {
-		return nil, fmt.Errorf("--copy-bandwidth: %w. Install the package mariadb-backup", err)
+		return nil, fmt.Errorf("%w. Install the package mariadb-backup", err)
 	}
 	return func() error { return c.stream(ctx, tool, mbstream) }, nil
 }
@@ -43,8 +45,10 @@ func (c *creation) stream(ctx context.Context, tool scratch.Command, mbstream st
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	from, to := io.Pipe()
-	// With one thread for the data, the redo log gets every second turn.
-	tool.Args, tool.Stdout = append(slices.Clip(tool.Args), "--stream=mbstream", "--parallel=1"), to
+	tool.Args, tool.Stdout = append(slices.Clip(tool.Args), "--stream=mbstream"), to
+	if c.Bandwidth > 0 { // with one thread for the data, the redo log gets every second turn
+		tool.Args = append(tool.Args, "--parallel=1")
+	}
 	unpack := scratch.Command{
 		Path: mbstream, Owner: tool.Owner, Writable: tool.Writable, Args: []string{"-x", "-C", c.server.DataDir},
 		Stdin: pace.New(c.Bandwidth).Reader(ctx, from),

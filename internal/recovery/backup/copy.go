@@ -23,7 +23,7 @@ func (c *creation) copyServer(ctx context.Context) error {
 	if _, err := os.Stat(c.WorkDir); err != nil {
 		return fmt.Errorf("--work-dir: %w", err)
 	}
-	d, err := c.chooseDonor(ctx)
+	d, err := c.awaitDonor(ctx)
 	if err = errors.Join(err, c.closeArchive()); err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (c *creation) copyServer(ctx context.Context) error {
 	local, copyIt := "", c.clone
 	if d.state.MariaDB() {
 		local, copyIt = d.state.Variables["datadir"], c.mariaBackup
-		d.files.Bytes += sizeOfFiles(local, ".MAD", ".MAI", ".MYD", ".MYI", ".ARZ", ".CSV")
+		d.files.Bytes += sizeOfFiles(local, ".MAD", ".MAI", ".MYD", ".MYI", ".ARZ", ".CSV", ".sst")
 	}
 	if err := c.begin(d.state.Version, local); err != nil {
 		return err
@@ -194,7 +194,7 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 	if err := checkReadable(ctx, run, d.state.Variables["datadir"]); err != nil {
 		return err
 	}
-	copyIt, err := c.limited(ctx, run)
+	copyIt, err := c.limited(ctx, run, d)
 	if err != nil {
 		return err
 	}

@@ -39,6 +39,9 @@ type CreateConfig struct {
 	Wait time.Duration
 	// ResumeWithin lets Create upload a kept copy of up to this age, instead of a new one.
 	ResumeWithin time.Duration
+	// OnceWithin lets Create leave the copy of a server to another machine with this setting, whose backup has begun
+	// at most that long ago. Create then returns a *MadeElsewhere. 0 always copies.
+	OnceWithin time.Duration
 	// Unwanted reports whether the operator has cancelled the backup, so that its copy need not stay. It may be nil.
 	Unwanted func() bool
 	// Open reads the archive as it is now.
@@ -148,6 +151,9 @@ func (c *creation) read(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, s.Close()) }()
 	var set gtid.Set
 	err = s.On(ctx, func(conn mysqlctl.Conn) (err error) {
+		if err := repairLogTables(ctx, conn); err != nil {
+			return err
+		}
 		set, err = c.examine(ctx, conn)
 		return err
 	})

@@ -163,3 +163,12 @@ func TestWithImports(t *testing.T) {
 		}
 	}
 }
+
+// TestRocksDBGrant: the refusal names the privilege for a checkpoint, before mariadb-backup fails without it.
+func TestRocksDBGrant(t *testing.T) {
+	st := instance.Of(map[string]string{"version": "11.8.9-MariaDB"}, true)
+	st.Known |= instance.Privileges
+	st.Grants = instance.ParseGrants([]string{"GRANT " + st.BackupGrants() + " ON *.* TO b"})
+	st.Variables["rocksdb_create_checkpoint"] = ""
+	wantError(t, judgeDonor(st, scratch.Program{Version: st.Version}, health.Backup{}), "GRANT SUPER ON *.*")
+}

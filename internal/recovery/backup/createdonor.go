@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
 )
@@ -30,6 +31,8 @@ type donor struct {
 	tls     bool
 	zone    string
 	seen    time.Time // after its state was read
+	// outranked means that only another machine can copy a better donor.
+	outranked bool
 }
 
 // The ranks of donors. A copy loads its donor, but an old copy is of less use.
@@ -41,7 +44,7 @@ const (
 
 func (d *donor) rank() int {
 	switch st := d.state; {
-	case st.Replicating && st.Channel.Lag()+st.Channel.Delay() < time.Hour:
+	case st.Replicating && st.Channel.Lag()+st.Channel.Delay() < backups.MaxLag:
 		return currentReplica
 	case st.Channel == nil && !st.ReadOnly:
 		return writableSource
@@ -56,11 +59,15 @@ var errElsewhere = errors.New("mariadb-backup reads the server's files, so run t
 func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 	var all, fit []*donor
 	var refusals []error
+	elsewhere := staleServer // the best rank on other machines
 	for _, s := range c.From {
 		c.Progress("checking "+s.Name, "", 0, 0)
 		d := &donor{Server: s}
 		all = append(all, d)
 		err := mysqlctl.Patiently(nil).On(ctx, s, func(conn mysqlctl.Conn) error { return c.look(ctx, conn, d) })
+		if errors.Is(err, errElsewhere) {
+			elsewhere = min(elsewhere, d.rank())
+		}
 		if wire.LoginDenied(err) {
 			err = fmt.Errorf("%w. `kingbus server prepare --backup-password-file FILE` creates the account", err)
 		}
@@ -89,6 +96,7 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		if warning != "" {
 			c.Warn(warning)
 		}
+		d.outranked = elsewhere < d.rank()
 		return d, nil
 	}
 	return nil, errors.Join(refusals...)

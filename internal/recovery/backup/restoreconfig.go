@@ -138,8 +138,12 @@ func (f futureServer) needs(p Plan) (needs []string) {
 			needs = append(needs, o[0]+" = "+want)
 		}
 	}
+	const system = "innodb_sys_tablespace_encrypt" // of Percona Server
+	if want := p.manifest.Options[system]; want != "" && instance.IsOn(want) != f.isOn(system) {
+		needs = append(needs, system+" = "+want)
+	}
 	if f.Replica && p.manifest.Server.Maria() { // a MySQL gets these as persisted variables
-		if value := strings.ToUpper(f.options["read_only"]); !instance.IsOn(value) || value == "FALSE" {
+		if !f.isOn("read_only") {
 			needs = append(needs, "read_only = ON")
 		}
 		if f.lacksID() {
@@ -147,6 +151,12 @@ func (f futureServer) needs(p Plan) (needs []string) {
 		}
 	}
 	return needs
+}
+
+// isOn reports whether the option files turn a switch on.
+func (f futureServer) isOn(name string) bool {
+	value := strings.ToUpper(f.options[name])
+	return instance.IsOn(value) && value != "FALSE"
 }
 
 // plainValue returns the value of a numeric option as the server shows it, and other values unchanged.

@@ -25,12 +25,32 @@ func verifyDirectory(ctx context.Context, dir string, m backups.Manifest, show P
 	return v.Pages, err
 }
 
-// checkedTables selects the tables of other engines, and those with encrypted or compressed pages.
+// checkedTables selects the tables of other engines, and those with encrypted or compressed pages. Older
+// backups have logTables that were not repaired.
 const checkedTables = "SELECT table_schema AS db, table_name AS name FROM information_schema.tables " +
 	"WHERE table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') " +
 	"AND table_schema NOT IN ('information_schema', 'performance_schema') " +
-	"AND (engine IN ('MyISAM', 'Aria', 'ARCHIVE') " +
+	"AND NOT (" + logTables + ") AND (engine IN ('MyISAM', 'Aria', 'ARCHIVE') " +
 	"OR engine = 'InnoDB' AND UPPER(create_options) RLIKE 'ENCRYPTION=.Y|COMPRESSION|PAGE_COMPRESSED')"
+
+// logTables matches the tables whose writes no backup lock stops. A copy can have half of a row.
+const logTables = "table_schema = 'mysql' AND table_name IN ('general_log', 'slow_log')"
+
+// repairLogTables repairs the logTables of a copy, or else empties them. The server repairs CSV tables by itself.
+func repairLogTables(ctx context.Context, c mysqlctl.Conn) error {
+	tables, err := listTables(ctx, c, "SELECT table_schema AS db, table_name AS name FROM information_schema.tables "+
+		"WHERE "+logTables+" AND NOT engine <=> 'CSV'")
+	for _, t := range tables {
+		rows, err := instance.Rows(ctx, c, "REPAIR LOCAL TABLE "+t.String())
+		if len(rows) == 0 || rows[len(rows)-1]["Msg_text"] != "OK" {
+			_, err = c.Exec(ctx, "TRUNCATE TABLE "+t.String())
+		}
+		if err != nil {
+			return fmt.Errorf("repair %s in the copy: %w", t, err)
+		}
+	}
+	return err
+}
 
 // errCorruptTable means that a server has found a table corrupt.
 var errCorruptTable = errors.New("CHECK TABLE has failed")

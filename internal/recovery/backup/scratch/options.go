@@ -44,6 +44,7 @@ var keyVariables = []string{
 	"innodb_redo_log_encrypt", "innodb_undo_log_encrypt", "innodb_encrypt_tables", "innodb_encrypt_log",
 	"innodb_default_encryption_key_id", "aria_encrypt_tables", "file_key_management_encryption_algorithm",
 	"file_key_management_digest", "file_key_management_use_pbkdf2",
+	"innodb_sys_tablespace_encrypt", // Percona Server starts only with the value of its initialization
 }
 
 // unsetValues are what a server shows for variables without a value. As options, they would mean something else.

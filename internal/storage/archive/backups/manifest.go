@@ -23,6 +23,7 @@ const (
 	holdPrefix   = "hold-"
 	pinPrefix    = "pin-"
 	unpinPrefix  = "unpin-"
+	claimPrefix  = "claim-"
 	cancelName   = "cancelled"
 )
 

@@ -1,0 +1,49 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"time"
+
+	"kingbus/internal/storage/archive/backups"
+)
+
+// headStart is how long a machine with a better donor may take to announce its backup. systemd fires a timer up to a
+// minute late.
+const headStart = 3 * time.Minute
+
+// MadeElsewhere is returned by Create if another machine has made the backup: see CreateConfig.OnceWithin.
+type MadeElsewhere struct{ Backup backups.Manifest }
+
+func (m *MadeElsewhere) Error() string {
+	return "another machine has made the backup " + m.Backup.ID + " of " + m.Backup.Server.Name
+}
+
+// awaitDonor is chooseDonor, once it is the turn of this machine.
+func (c *creation) awaitDonor(ctx context.Context) (*donor, error) {
+	history := c.History
+	d, err := c.chooseDonor(ctx)
+	if err != nil || c.OnceWithin <= 0 {
+		return d, err
+	}
+	waited := false
+	turn := backups.Turn{Within: c.OnceWithin, Waiting: func(id string) {
+		waited = true
+		c.Progress("waiting for another machine to back up: "+cmp.Or(id, "it has a better server"), "", 0, 0)
+	}}
+	if d.outranked {
+		turn.Yield = headStart
+	}
+	turn.Machine, _ = os.Hostname() // machines with the same name each make a backup
+	switch made, err := c.to.AwaitTurn(ctx, turn); {
+	case err != nil:
+		return nil, err
+	case made != nil:
+		return nil, &MadeElsewhere{*made}
+	case !waited:
+		return d, nil
+	}
+	c.History, c.to.Began = history, time.Now().UTC()
+	return c.chooseDonor(ctx) // the servers may have changed
+}
