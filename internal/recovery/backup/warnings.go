@@ -9,12 +9,14 @@ import (
 	"kingbus/internal/storage/archive/backups"
 )
 
-// failedTest warns if the last test that has restored a backup, or has compared with it, has failed.
+// failedTest warns if the last test that has restored a backup, or has compared with it, has failed. A failed
+// test also counts for the backups that its replay has passed.
 func failedTest(all []backups.Backup, id string) []string {
 	var last backups.Result
 	for _, b := range all {
 		for _, r := range b.Tests {
-			if (r.Backup == id || r.Restored == id) && r.Ended.After(last.Ended) {
+			between := !r.Passed() && r.Restored != "" && r.Restored < id && id < r.Backup
+			if (r.Backup == id || r.Restored == id || between) && r.Ended.After(last.Ended) {
 				last = r
 			}
 		}

@@ -16,7 +16,7 @@ func TestFailedTest(t *testing.T) {
 		{Restored: "b", Backup: "c", Ended: time.Unix(2, 0)},
 		{Restored: "c", Backup: "d", Ended: time.Unix(3, 0), Failure: "tables differ"},
 	}}}
-	for id, want := range map[string]int{"a": 1, "b": 0, "c": 1, "d": 1, "untested": 0} {
+	for id, want := range map[string]int{"a": 1, "b": 0, "c": 1, "c2": 1, "d": 1, "untested": 0} {
 		if got := failedTest(all, id); len(got) != want {
 			t.Errorf("%s: got %q, want %d warnings", id, got, want)
 		}

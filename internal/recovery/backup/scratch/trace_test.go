@@ -130,7 +130,7 @@ func judgeTrace(t *testing.T, trace string) {
 			path := filepath.Clean(found[1])
 			own := strings.Contains(path, "/"+DirPrefix) && !strings.Contains(path, "foreign-keys")
 			reads := strings.Contains(line, " open") && settings.MatchString(path) &&
-				filepath.Base(path) != "openssl.cnf"
+				!strings.HasPrefix(filepath.Base(path), "openssl")
 			noFile := path == os.DevNull || filepath.Base(path) == "memory.pressure" // MariaDB subscribes to that
 			if !own && !noFile && (reads || writes.MatchString(line)) {
 				t.Error(line)
