@@ -51,8 +51,10 @@ func TestNights(t *testing.T) {
 
 // logQueries makes a MariaDB write into a MyISAM log table.
 func (s *site) logQueries() (stop func()) {
-	s.query(s.source, `SET sql_log_bin = 0; /*M! ALTER TABLE mysql.general_log ENGINE = MyISAM */;
-		SET GLOBAL log_output = 'TABLE', GLOBAL general_log = ON`)
+	if s.flavour.MariaDB() {
+		s.query(s.source, "SET sql_log_bin = 0; ALTER TABLE mysql.general_log ENGINE = MyISAM")
+	}
+	s.query(s.source, "SET GLOBAL log_output = 'TABLE', GLOBAL general_log = ON")
 	session, err := s.source.Session(s.Context())
 	s.must(err)
 	ctx, cancel := context.WithCancel(s.Context())
