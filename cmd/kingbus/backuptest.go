@@ -15,8 +15,8 @@ import (
 	"kingbus/internal/storage/archive/inspect"
 )
 
-const backupTestHelp = `Restore a backup on a scratch server, replay the binlog up to the newest backup, and compare each
-table. Then read the newest backup back. That proves the key, both backups and each transaction
+const backupTestHelp = `Restore a backup on a scratch server, replay the binlog up to the newest backup, and compare
+each table. Then read the newest backup back. That proves the key, both backups and each transaction
 between them. The command also verifies the pages of both backups.
 
 A test begins where the last completed one has ended, and the first test at the oldest backup. A

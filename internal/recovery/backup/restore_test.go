@@ -93,7 +93,9 @@ func TestFutureServer(t *testing.T) {
 // TestEncryptedSystemTablespace: Percona Server starts only with the value of its initialization.
 func TestEncryptedSystemTablespace(t *testing.T) {
 	const name = "innodb_sys_tablespace_encrypt"
-	for _, tc := range [][3]string{{"ON", "", name + " = ON"}, {"ON", "1"}, {"OFF", ""}, {"OFF", "on", name + " = OFF"}} {
+	for _, tc := range [][3]string{
+		{"ON", "", name + " = ON"}, {"ON", "1"}, {"OFF", ""}, {"OFF", "on", name + " = OFF"},
+	} {
 		var p Plan
 		p.manifest.Options = inheritedOf(map[string]string{name: tc[0]})
 		if got := (futureServer{options: map[string]string{name: tc[1]}}).needs(p); strings.Join(got, "") != tc[2] {
