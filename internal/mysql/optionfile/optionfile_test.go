@@ -106,3 +106,17 @@ func FuzzDecodeLogin(f *testing.F) {
 		option(string(data))
 	})
 }
+
+// TestVerifyPrefixes: the last form of the switch wins, as in the clients.
+func TestVerifyPrefixes(t *testing.T) {
+	for line, want := range map[string]string{
+		"skip-ssl-verify-server-cert": "0", "loose_disable_ssl_verify_server_cert": "0",
+		"skip-ssl-verify-server-cert=0": "1", "enable-ssl-verify-server-cert": "1",
+		"enable-ssl-verify-server-cert=0": "0", "skip-column-names": "on",
+	} {
+		client, err := Read(files{"etc/my.cnf": "[client]\nssl-verify-server-cert=on", own: ann + line}.save(t))
+		if got := client.Options["ssl-verify-server-cert"]; err != nil || got != want {
+			t.Errorf("%s: got %q, %v, want %q", line, got, err, want)
+		}
+	}
+}

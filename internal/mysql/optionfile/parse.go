@@ -117,7 +117,19 @@ func option(line string) (name, value string) {
 	if last := len(value) - 1; last > 0 && (value[0] == '"' || value[0] == '\'') && value[last] == value[0] {
 		value = value[1:last]
 	}
-	return strings.TrimPrefix(name, "loose-"), escapes.Replace(value)
+	return plainSwitch(strings.TrimPrefix(name, "loose-"), escapes.Replace(value))
+}
+
+// plainSwitch turns a prefix of ssl-verify-server-cert into its value. That is the only switch that kingbus uses.
+func plainSwitch(name, value string) (plainName, plainValue string) {
+	prefix, rest, _ := strings.Cut(name, "-")
+	switch {
+	case rest != "ssl-verify-server-cert" || !slices.Contains([]string{"skip", "disable", "enable"}, prefix):
+		return name, value
+	case (prefix == "enable") == (value == "0"):
+		return rest, "0"
+	}
+	return rest, "1"
 }
 
 // withoutComment cuts a line at the first # outside of quotes.
