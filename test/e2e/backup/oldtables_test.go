@@ -8,15 +8,16 @@ var oldTables = []string{"words", "docs", "forms"}
 
 // createOld returns the statements that create and fill oldTables. They need foreign_key_checks = 0.
 func (c *randomSchema) createOld() []string {
-	columns := ""
+	columns, oldest := "", "REDUNDANT"
 	for i := range c.IntN(2) * 50 { // too many for innodb_strict_mode
 		columns += fmt.Sprintf(", c%d CHAR(50) CHARSET utf32", i)
+		oldest = "COMPACT" // REDUNDANT has no room for a row, even if these are NULL
 	}
 	const usual = "innodb_ft_enable_stopword = ON"
 	stopwords := c.oneOf(usual, "innodb_ft_enable_stopword = OFF", "innodb_ft_user_stopword_table = @words")
 	c.ownStopwords = stopwords != usual
 	return []string{
-		"SET GLOBAL innodb_default_row_format = " + c.oneOf("DYNAMIC", "COMPACT", "REDUNDANT"),
+		"SET GLOBAL innodb_default_row_format = " + c.oneOf("DYNAMIC", "COMPACT", oldest),
 		"SET innodb_strict_mode = OFF, explicit_defaults_for_timestamp = " + c.oneOf("ON", "OFF") + ", sql_mode = " +
 			c.oneOf("''", "'ANSI'", "'ALLOW_INVALID_DATES'") + " /*!80400 , restrict_fk_on_non_standard_key = OFF */",
 		"CREATE TABLE words (value VARCHAR(9))", "INSERT INTO words VALUES ('band')",
