@@ -22,7 +22,7 @@ const (
 	withdrawAfter, contrastTime = 5 * time.Second, 3 * time.Second
 	// lastingAfter is the age from which the verdict has a fault, although no other node can take over.
 	lastingAfter = 12 * time.Second
-	// probeEvery is the least time between two probes of a port that works.
+	// probeEvery is the least time between two probes of a port that works, unless another node needs the result.
 	probeEvery = 5 * time.Second
 	// returnAfter is how many probes in a row must succeed before a node is ready again.
 	returnAfter = 3
@@ -105,7 +105,10 @@ func (r *Readiness) Of(node string) verdict.Path {
 	if report == nil || !report.Lasting {
 		return verdict.Path{Node: node}
 	}
-	return verdict.Path{Node: node, Fault: faultText(report.Fault), Withdrawn: report.Withdrawn, Unsure: report.Serves}
+	return verdict.Path{
+		Node: node, Fault: faultText(report.Fault), Withdrawn: report.Withdrawn, Unsure: report.Serves,
+		Down: report.Fault == primaryproxy.Draining,
+	}
 }
 
 func faultText(fault primaryproxy.Reason) string {
@@ -173,16 +176,18 @@ func (r *Readiness) step(ctx context.Context, j *judgement, s Surroundings) {
 	if !s.Linked {
 		j.linked = now
 	}
+	j.doubt = j.doubt || traffic.Doubtful || s.LoginFails
 	var asked, spare, stale bool
 	faults := map[string]int64{}
 	for node, other := range r.section.All() {
 		if other == nil {
 			continue
 		}
-		spare = spare || !other.Lasting
+		spare = spare || other.Fault == "" || j.Withdrawn && !other.Lasting
 		stale = stale || s.DiskHangs && other.Fault == "" && other.Target != "" && other.Target != target
 		if other.Fault != "" && other.Fault != primaryproxy.Draining {
 			faults[node], asked = other.Began, asked || j.Passed[node] != other.Began
+			asked = asked || j.doubt && !other.Lasting // it must not withdraw because of an outdated success
 		} else if j.Fault != "" && j.contrasted.IsZero() && other.Passed[r.name] == j.Began {
 			j.contrasted = now
 		}
@@ -190,7 +195,6 @@ func (r *Readiness) step(ctx context.Context, j *judgement, s Surroundings) {
 	if !spare {
 		j.contrasted = time.Time{}
 	}
-	j.doubt = j.doubt || traffic.Doubtful || s.LoginFails
 	switch {
 	case stale:
 		j.fail(staleTarget)

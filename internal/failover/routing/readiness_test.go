@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/formattest"
@@ -151,6 +152,20 @@ func TestReadiness(t *testing.T) {
 			})
 		})
 	}
+	bubble.Run(t, "a shared cause reaches one node first", func(t *testing.T) {
+		nodes := newPair(t)
+		if nodes.live(3*time.Second, held, well) || nodes.live(time.Minute, held, held) {
+			t.Error("withdrawn, although no node can forward")
+		}
+	})
+	bubble.Run(t, "a long drain", func(t *testing.T) {
+		nodes := newPair(t)
+		nodes.live(time.Minute, stopping, well)
+		f := verdict.Facts{Linked: true, Paths: []verdict.Path{nodes[1].Of("a"), nodes[1].Of("b")}}
+		if got := verdict.Summarize(f, verdict.Situation{}).Writes; got.Code != verdict.WritesFree {
+			t.Errorf("got %+v", got)
+		}
+	})
 	bubble.Run(t, "the last node returns", func(t *testing.T) {
 		nodes := newPair(t)
 		nodes.live(time.Minute, cut, well)

@@ -10,7 +10,7 @@ type Path struct {
 	Node string
 	// Fault is why new connections fail, as the rest of a sentence about the node. It is "" if none is known.
 	Fault string
-	// Withdrawn means that the node is not ready, so load balancers avoid it. Down means that it sends no reports.
+	// Withdrawn means that the node is not ready, so load balancers avoid it. Down means that it stops or is silent.
 	Withdrawn, Down bool
 	// Unsure means that some applications may get through despite the fault.
 	Unsure bool
