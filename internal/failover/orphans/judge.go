@@ -128,6 +128,19 @@ func (b *book) endable(v view) map[uint64]string {
 	return found
 }
 
+// needsLocks reports whether a session may stay. The list of locks slows a busy source down, and a client that aborts
+// is enough for a sweep. For a lost node, a refusal of that list also shows that the source hides sessions.
+func (b *book) needsLocks(v view) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for name, n := range b.nodes {
+		if r := b.remainsOf(name, v); len(r.orphans)+len(r.suspects) > 0 || n.lost() && !n.doubt.IsZero() {
+			return true
+		}
+	}
+	return false
+}
+
 // settle returns the sessions that stay, and forgets those that have ended. denied has those that KILL has refused.
 func (b *book) settle(v view, locks instance.RowLocks, denied map[uint64]bool) (left []verdict.Orphans) {
 	b.mu.Lock()

@@ -94,6 +94,9 @@ func TestOrphans(t *testing.T) {
 		for i := 0; tc.lost && i < lostAfter; i++ {
 			s.tick("k1", s.Situation, s.view.at)
 		}
+		if tc.want != stays && !s.needsLocks(s.view) {
+			t.Errorf("%s: the leader does not read the locks", name)
+		}
 		got, endable, left := stays, s.endable(s.view), s.settle(s.view, s.locks, nil)
 		switch {
 		case len(endable) == 1 && endable[7] == "k2" && len(left) == 0:
@@ -110,6 +113,15 @@ func TestOrphans(t *testing.T) {
 		if left := s.settle(s.view, s.locks, nil); len(left) > 0 || s.tick("k1", s.Situation, s.view.at) {
 			t.Errorf("%s: the leader still looks after the end of the session: %+v", name, left)
 		}
+	}
+}
+
+func TestAbortedClient(t *testing.T) {
+	s := newScene()
+	s.list(1, time.Hour, primaryproxy.Session{ID: 7, Port: 4000, Dropped: true})
+	s.Clients = s.Clients[1:]
+	if s.needsLocks(s.view) {
+		t.Error("the leader reads the locks, although the source has ended the session")
 	}
 }
 

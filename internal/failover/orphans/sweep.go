@@ -68,6 +68,10 @@ func (k *Keeper) sweep(ctx context.Context, s Situation) (left []verdict.Orphans
 		if err != nil {
 			return err
 		}
+		if !k.book.needsLocks(v) {
+			left = k.book.settle(v, instance.RowLocks{}, denied)
+			return nil
+		}
 		switch locks, err := instance.ReadRowLocks(ctx, c); {
 		case instance.Denied(err):
 			left = k.book.hidden(s)
