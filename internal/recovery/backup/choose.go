@@ -195,7 +195,7 @@ func (c *choice) judge(ctx context.Context, p *Plan) error {
 	}
 	// The binlog is first in the relay log, and then in the tables.
 	if err := scratch.NeedSpace(c.Dir, p.Size+p.Binlog+redoSize(*p)); err != nil {
-		return err
+		return noSpace{err}
 	}
 	if p.Left > 0 {
 		if err := checkZone(ctx, p.manifest, c.goal, c.Progress); err != nil {
@@ -207,6 +207,11 @@ func (c *choice) judge(ctx context.Context, p *Plan) error {
 	}
 	return nil
 }
+
+// noSpace says that the directory cannot take a backup and its binlog.
+type noSpace struct{ error }
+
+func (n noSpace) Unwrap() error { return n.error }
 
 // unfit says why no backup leads to a moment.
 type unfit struct {

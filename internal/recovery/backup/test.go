@@ -185,7 +185,7 @@ func (a *Archive) test(
 	if len(earlier) > 0 { // a failure of the plan is about this range
 		t.Restored = earlier[len(earlier)-1].ID
 	}
-	p, err := c.next(ctx)
+	p, err := c.nextStart(ctx)
 	// A gap or a new history only ends the range of the previous backup. Damage must not go unnoticed.
 	if len(c.passed) > 0 && isDamage(c.passed[0]) {
 		return c.passed[0]

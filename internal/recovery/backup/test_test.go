@@ -1,11 +1,15 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
+	"kingbus/internal/storage/archive/store"
 )
 
 // TestNotCompared: a result names each table that it leaves out.
@@ -29,15 +33,20 @@ func TestNotCompared(t *testing.T) {
 	}
 }
 
-// TestOrderStarts has a letter for each earlier backup: t for a tested one, and upper case for a blocked one.
+// TestOrderStarts has a letter for each earlier backup: t for a tested one, m for one with a missing object, and
+// upper case for a blocked one.
 func TestOrderStarts(t *testing.T) {
 	for earlier, want := range map[string]string{
 		"": "", "tt": "10", "ttu": "120", "tutuu": "23410", "uuu": "012", "UUuu": "2310", "Tu": "10", "TU": "10",
+		"muu": "120", "m": "0",
 	} {
 		all, blocked := make([]backups.Backup, len(earlier)), map[string]bool{}
 		for i, letter := range earlier {
 			all[i].ID = fmt.Sprint(i)
 			blocked[all[i].ID] = letter < 'a'
+			if letter == 'm' {
+				all[i].Missing = []string{"000001.tar.zst"}
+			}
 			if letter == 't' || letter == 'T' {
 				all[i].Tests = []backups.Result{{Failure: "a failed test is completed too"}}
 			}
@@ -49,5 +58,29 @@ func TestOrderStarts(t *testing.T) {
 		if tried != want {
 			t.Errorf("%s: got %s, want %s", earlier, tried, want)
 		}
+	}
+}
+
+// TestStartNeedsSpace: a range that is too large for the disk does not prevent the tests of later ones.
+func TestStartNeedsSpace(t *testing.T) {
+	a := archive.New(archive.Config{Store: store.Folder(t.TempDir())})
+	start := func(sizes ...uint64) (Plan, error) {
+		all := make([]backups.Backup, len(sizes))
+		for i, size := range sizes {
+			all[i].ID, all[i].Size, all[i].History = fmt.Sprint(i), size, 1
+			all[i].Position = binlog.Position{File: fmt.Sprintf("binlog.%06d", i+1), Pos: binlog.MagicSize}
+		}
+		c := choice{Request: Request{Dir: t.TempDir()}, from: &Archive{backups: backups.New(a), state: a.State}}
+		c.left = orderStarts(all, func(backups.Backup) bool { return false })
+		return c.nextStart(t.Context())
+	}
+	p, err := start(1<<62, 1, 1)
+	if err != nil || p.Backup != "1" || !strings.Contains(fmt.Sprint(p.Warnings), "backup 0 cannot be used") {
+		t.Errorf("got %s with %v: %v", p.Backup, p.Warnings, err)
+	}
+	_, err = start(1<<62, 1<<62)
+	wantError(t, err, "MiB are needed")
+	if errors.As(err, new(unfit)) {
+		t.Errorf("the test would go on without a replay: %v", err)
 	}
 }

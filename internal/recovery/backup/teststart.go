@@ -39,7 +39,8 @@ func (a *Archive) starts(
 
 // orderStarts sorts backups so that the best start of a test is last. That is where the last completed test has
 // ended, or else the oldest backup. Then come the later backups, which skip some binlog, and then the earlier ones.
-// A blocked backup gives way to a later one.
+// A blocked backup gives way to a later one. So does one that lacks objects: the list shows that already, and its
+// failure would end the ranges of the intact backups after it.
 func orderStarts(earlier []backups.Backup, blocked func(backups.Backup) bool) []backups.Backup {
 	best := 0
 	for i, b := range earlier {
@@ -47,12 +48,25 @@ func orderStarts(earlier []backups.Backup, blocked func(backups.Backup) bool) []
 			best = i
 		}
 	}
-	for best < len(earlier)-1 && blocked(earlier[best]) {
+	for best < len(earlier)-1 && (blocked(earlier[best]) || len(earlier[best].Missing) > 0) {
 		best++
 	}
 	order := slices.Clone(earlier)
 	slices.Reverse(order[best:])
 	return order
+}
+
+// nextStart is next for a test. If the replay needs too much space, it begins at a later backup. Otherwise, each
+// night would need more space than the last one, and no test would complete again.
+func (c *choice) nextStart(ctx context.Context) (Plan, error) {
+	for {
+		p, err := c.next(ctx)
+		later := len(c.left) > 0 && c.left[len(c.left)-1].Position.After(p.manifest.Position)
+		if !later || !errors.As(err, new(noSpace)) {
+			return p, err
+		}
+		c.pass(p.Backup, err)
+	}
 }
 
 // noteRanges completes a test with the times that it has proven, and those that stay unproven.
