@@ -24,6 +24,9 @@ CREATE TABLE IF NOT EXISTS images (id INT PRIMARY KEY, image LONGBLOB);
 CREATE TABLE IF NOT EXISTS imports (id BIGINT AUTO_INCREMENT PRIMARY KEY, content LONGBLOB);
 REPLACE INTO stock VALUES (0, 0), (1, 0), (2, 0); REPLACE INTO images VALUES (0, '')`
 
+// loginLimit is what docs/find-source.md advises. HAProxy can leave a login hanging when it marks a node down.
+const loginLimit = 15 * time.Second
+
 // shop is the application of a site. It connects only through HAProxy, with the settings of docs/production.md.
 type shop struct {
 	ledger.Record[string]
@@ -47,8 +50,12 @@ type customer struct {
 	waiting time.Time // since when it tries to commit; zero while it rests
 	served  time.Time // when its last confirmed transaction began
 	longest time.Duration
-	err     error // of its last attempt
+	err     error    // of its last attempt
+	hangs   []string // its attempts that took longer than stuckAfter
 }
+
+// stuckAfter is the longest wait of a customer that gets on.
+const stuckAfter = 4 * time.Second
 
 // customers are all writers of one case.
 type customers []*customer
@@ -117,9 +124,11 @@ func (s *shop) visit(ctx context.Context, c *customer) error {
 }
 
 func (s *shop) buy(ctx context.Context, db *sql.DB, c *customer, order ledger.Commit[string]) error {
-	conn, err := db.Conn(ctx)
+	login, cancel := context.WithTimeout(ctx, loginLimit)
+	defer cancel()
+	conn, err := db.Conn(login)
 	if err != nil {
-		return err
+		return fmt.Errorf("log in: %w", err)
 	}
 	defer conn.Close()
 	statements := []string{"BEGIN", c.statement, fmt.Sprintf("INSERT INTO orders VALUES (%d)", order.ID), "COMMIT"}
@@ -148,6 +157,9 @@ func (c *customer) begin(sent time.Time) {
 func (c *customer) end(sent time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if took := time.Since(sent); took > stuckAfter {
+		c.hangs = append(c.hangs, fmt.Sprintf("%s the %s waits for %s: %v", clock(sent), c.name, seconds(took), err))
+	}
 	if c.err = err; err == nil {
 		c.longest = max(c.longest, time.Since(c.waiting)-c.holds)
 		c.waiting, c.served = time.Time{}, sent
@@ -177,10 +189,9 @@ func (all customers) forget() {
 
 // flow returns nil if each customer has committed a transaction that began after a time, and none is stuck now.
 func (all customers) flow(since time.Time) (err error) {
-	const stuck = 4 * time.Second
 	for _, c := range all {
 		c.mu.Lock()
-		if !c.served.After(since) || !c.waiting.IsZero() && time.Since(c.waiting) > stuck {
+		if !c.served.After(since) || !c.waiting.IsZero() && time.Since(c.waiting) > stuckAfter {
 			err = errors.Join(err, fmt.Errorf("the %s has no commit since %s", c.name, clock(c.served)), c.err)
 		}
 		c.mu.Unlock()

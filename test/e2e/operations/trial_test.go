@@ -76,7 +76,14 @@ func (r *trial) run() {
 	r.finished = true
 }
 
+// report logs the outcome. An unusual one gets all notes, in the order of their times.
 func (r *trial) report() {
+	for _, c := range r.customers {
+		c.mu.Lock()
+		r.notes = append(r.notes, c.hangs...)
+		c.mu.Unlock()
+	}
+	slices.Sort(r.notes)
 	if err := r.judge(); err != nil {
 		r.t.Errorf("%s\n%v\n%s\nto repeat: -cases '^%s$'", r.row(), err, strings.Join(r.notes, "\n"), r.single)
 	} else if r.pause > promisedPause || r.command != "" {
