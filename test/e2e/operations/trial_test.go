@@ -206,7 +206,7 @@ func (r *trial) observe() {
 		case r.lasted < max(leastTime, r.lasts):
 		case r.mustHandOver():
 			done = r.lasted > handOverLimit
-		case r.stuck == nil, r.lasted > alertLimit+scrapeInterval:
+		case r.stuck == nil, time.Since(hit) > alertLimit+scrapeInterval:
 			done = true
 		case r.admitted && r.at == r.pages && time.Since(evaluated) > 3*scrapeInterval:
 			evaluate()
