@@ -40,7 +40,7 @@ const (
 // system belongs to the process, as its resolvers do.
 var system = &cache{
 	patient:   net.DefaultResolver.LookupNetIP,
-	impatient: (&net.Resolver{Dial: briefly(new(net.Dialer).DialContext)}).LookupNetIP,
+	impatient: impatientResolver(new(net.Dialer).DialContext).LookupNetIP,
 }
 
 // Addresses returns the addresses of a host name or an IP address. The caller must not change them.
@@ -146,6 +146,12 @@ func (c *cache) ask(ctx context.Context, host string) ([]netip.Addr, error) {
 		found[i] = found[i].Unmap()
 	}
 	return found, err
+}
+
+// impatientResolver fails if one of its queries gets no response in time. Go would otherwise return only one kind of
+// address, or go on to the next search domain, where the name can belong to another host.
+func impatientResolver(dial DialFunc) *net.Resolver {
+	return &net.Resolver{PreferGo: true, StrictErrors: true, Dial: briefly(dial)}
 }
 
 // briefly closes each connection to a resolver early. Go then asks the next resolver.

@@ -13,6 +13,7 @@ import (
 
 	"kingbus/internal/base/notify"
 	"kingbus/test/kit/bubble"
+	"kingbus/test/kit/zones"
 )
 
 // reply is what a look-up returns, and when. Without addresses, the name is not found.
@@ -145,5 +146,31 @@ func TestBriefly(t *testing.T) {
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
 		t.Fatal(err)
+	}
+}
+
+// lossy is the socket of a resolver that loses each response without an address.
+type lossy struct{ net.PacketConn }
+
+func (l lossy) WriteTo(response []byte, to net.Addr) (int, error) {
+	if answers := response[7]; answers == 0 {
+		return len(response), nil
+	}
+	return l.PacketConn.WriteTo(response, to)
+}
+
+// TestImpatientSkipsNoQuery: a slow query must not count as one without a result.
+func TestImpatientSkipsNoQuery(t *testing.T) {
+	socket, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	go zones.Resolve(lossy{socket}, func(string) netip.Addr { return netip.MustParseAddr("127.0.0.2") })
+	r := impatientResolver(func(context.Context, string, string) (net.Conn, error) {
+		return net.Dial("udp", socket.LocalAddr().String())
+	})
+	if found, err := r.LookupNetIP(t.Context(), "ip", "db1.test."); err == nil {
+		t.Fatalf("got %v from a part of the responses", found)
 	}
 }
