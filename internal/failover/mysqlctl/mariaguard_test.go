@@ -29,6 +29,28 @@ func TestMariaFenceOfStartingReplica(t *testing.T) {
 	}
 }
 
+// TestReinstateEndsReadOnlySessions: such a session could not write after the next promotion.
+func TestReinstateEndsReadOnlySessions(t *testing.T) {
+	inst, s := startMaria(t, mysqltest.MariaDB118)
+	must(t, inst, fmt.Sprintf("CREATE USER app IDENTIFIED BY 'app'; "+
+		"CHANGE MASTER TO MASTER_HOST = '%s', MASTER_PORT = %d, MASTER_USER = 'kingbus-db1'", inst.Host, inst.Port))
+	ctx, app := t.Context(), s
+	app.User, app.Password = "app", "app"
+	on(t, s, func(c Conn) error { return c.Bar(ctx, always) })
+	session, err := Dial(ctx, app)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer session.Close()
+	on(t, s, func(c Conn) error {
+		channel, _, err := c.Channels(ctx)
+		return errors.Join(err, c.Reinstate(ctx, channel, nil, always))
+	})
+	if _, err := session.Exec(ctx, "DO 0"); err == nil {
+		t.Error("a session from the time of the fence is still open")
+	}
+}
+
 // wordyClient gives read_only the values of MariaDB 12.
 type wordyClient struct{ Client }
 

@@ -241,8 +241,11 @@ func (c Conn) Reinstate(
 	if err == nil && channel.Own() && !c.MariaDB() { // a promotion empties the list
 		err = c.ListNodes(ctx, nodes, nil)
 	}
-	if err != nil {
+	if err == nil {
+		err = c.StartReplica(ctx, allowed)
+	}
+	if err != nil || !c.MariaDB() || !channel.Own() || channel.Threads().Applying {
 		return err
 	}
-	return c.StartReplica(ctx, allowed)
+	return c.endSessions(ctx) // without an applier, Bar has given new sessions read-only transactions
 }
