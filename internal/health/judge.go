@@ -66,6 +66,8 @@ type Standing struct {
 	Left string
 	// Never means that the priority of the server is never.
 	Never bool
+	// LeftAlone means that the leader does not change the server by itself.
+	LeftAlone bool
 	// Final means that the source writes nothing more that the server has to get.
 	Final bool
 	// Diverged means that the source no longer continues the binlog of kingbus.

@@ -28,9 +28,14 @@ func LeaderStarts(s instance.State) bool {
 
 func startsApplier(c *Case) Findings {
 	semiSync := c.Source != nil && c.Source.SemiSync
-	return when(c.MariaDB() && semiSync && c.Channel.Own() && !LeaderStarts(c.State), Finding{
+	wouldStart := c.Managed && !c.LeftAlone && c.Channel.Own()
+	next := "first upgrade all nodes. Keep your own statements in init_slave after that comment"
+	if len(c.Others) > 0 {
+		next += ". Its named channels then need START ALL SLAVES after each start"
+	}
+	return when(c.MariaDB() && semiSync && wouldStart && !LeaderStarts(c.State), Finding{
 		Text:   "after each start, its shutdown can hang until the leader has turned semi-sync off",
 		Config: MariaStartOptions(),
-		Next:   "first upgrade all nodes. Keep your own statements in init_slave after that comment",
+		Next:   next,
 	})
 }

@@ -64,6 +64,7 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 		c.Expiring = link.Expiring(l.login.Address())
 	}
 	c.Never = l.Priority == mysqlctl.Never
+	c.LeftAlone = l.login.Unguarded != "" || f.Host.Variables().Failover == variable.FailoverFollow
 	if l.state.Variables[health.ProxyNetworks] != "" {
 		c.Nodes = NodeAddresses(f.Host.Nodes(), l.login.Host)
 	}
