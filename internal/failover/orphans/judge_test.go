@@ -75,7 +75,8 @@ func TestOrphans(t *testing.T) {
 		"statement":        {true, func(s *scene) { s.Clients[0].Command = "Query" }, whyRunning},
 		"only in a report": {true, func(s *scene) {
 			s.list(1, time.Hour)
-			s.hear("k2", report{Process: 1, Source: "db1", Recent: []primaryproxy.Session{{ID: 7, Port: 4000}}}, s.began)
+			recent := []primaryproxy.Session{{ID: 7, Port: 4000}}
+			s.hear("k2", report{Process: 1, Source: "db1", Recent: recent}, s.began)
 		}, ends},
 		"unread result": {true, func(s *scene) {
 			s.Clients[0].Command, s.Clients[0].State = "Query", "Sending to client"

@@ -25,7 +25,8 @@ func (c Channel) Threads() *Threads {
 	if c == nil {
 		return nil
 	}
-	receiver := c["Replica_IO_Running"] // "Connecting" while it fails over to another node. MariaDB then shows "Preparing"
+	// The receiver shows "Connecting" while it fails over to another node. MariaDB then shows "Preparing".
+	receiver := c["Replica_IO_Running"]
 	t := &Threads{
 		Receiving: receiver == "Yes" || receiver == "Connecting" || receiver == "Preparing",
 		Applying:  c["Replica_SQL_Running"] == "Yes",
