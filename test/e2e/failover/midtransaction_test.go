@@ -98,16 +98,16 @@ func TestMidTransaction(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			x := startCouple(t, tc.flavour)
 			x.n.Insist("config", "set", "failover=follow") // only the failover may move the replica
-			options := fmt.Sprint("SOURCE_PORT = ", stallingPort(t, x.n.MySQLPort))
+			options, ssl := fmt.Sprint("SOURCE_PORT = ", stallingPort(t, x.n.MySQLPort)), "1"
 			if tc.direct {
+				ssl = "0"
 				options = fmt.Sprintf("SOURCE_PORT = %d, SOURCE_USER = 'manager', SOURCE_PASSWORD = '%s'",
 					stallingPort(t, x.source.Port), rig.Password)
 			}
 			change := "SET GLOBAL replica_net_timeout = 3600; " +
 				"CHANGE REPLICATION SOURCE TO SOURCE_CONNECTION_AUTO_FAILOVER = 0, " + options
 			if tc.flavour.MariaDB() {
-				change = "CHANGE MASTER TO MASTER_SSL = " + map[bool]string{true: "0, ", false: "1, "}[tc.direct] +
-					strings.ReplaceAll(options, "SOURCE_", "MASTER_")
+				change = "CHANGE MASTER TO MASTER_SSL = " + ssl + ", " + strings.ReplaceAll(options, "SOURCE_", "MASTER_")
 			}
 			rig.Execute(t, x.replica, "STOP REPLICA; "+change+"; START REPLICA")
 			want := "100"
