@@ -71,7 +71,8 @@ func (x *site) installServer(m *machine, flavour mysqltest.Flavour) *server {
 	if flavour.MariaDB() {
 		args = append(args, "--read-only=ON", "--log-slave-updates", "--rpl-semi-sync-master-enabled=ON",
 			"--rpl-semi-sync-master-timeout="+noTimeout, "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
-			"--slave-parallel-threads=16", "--max-connect-errors=1000000", "--innodb-log-file-size=32M")
+			"--slave-parallel-threads=16", "--max-connect-errors=1000000", "--innodb-log-file-size=32M",
+			"--skip-slave-start", "--init-slave=/*kingbus-starts*/")
 	} else {
 		args = append(args, "--innodb-redo-log-capacity=32M", "--performance-schema-max-stage-classes=300",
 			"--performance-schema-max-statement-classes=256",
