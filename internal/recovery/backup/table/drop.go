@@ -176,10 +176,11 @@ func (n Name) firstPart(ctx context.Context, find Search, drop search.Match) (se
 		first = *m
 		return nil
 	})
-	if errors.Is(err, errFound) {
-		err = nil
+	if err == nil || errors.Is(err, errFound) {
+		return first, nil
 	}
-	return first, err
+	return first, fmt.Errorf("%w. The DROP was found, and --before-gtid %s restores the data from before it. On "+
+		"MySQL, check that the plan then lists your non-InnoDB tables", err, first.GTID)
 }
 
 // drops reports whether a statement removes all rows of its targets, and whether the target is a database.

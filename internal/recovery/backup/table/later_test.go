@@ -1,8 +1,11 @@
 package table
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -60,6 +63,17 @@ func TestEffectiveDrop(t *testing.T) {
 		if got := fmt.Sprint(d.GTID, " ", err); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %s, want %s", c.log, got, c.want)
 		}
+	}
+}
+
+// TestDropAfterCorruption: the search for the first part of a DROP DATABASE reads files that no replay needs.
+func TestDropAfterCorruption(t *testing.T) {
+	find := func(ctx context.Context, r search.Request, values bool, each func(search.Line) error) error {
+		return cmp.Or(logOf("DROP TABLE IF EXISTS t; DROP DATABASE d")(ctx, r, values, each), io.ErrUnexpectedEOF)
+	}
+	_, err := Request{From: Name{Schema: "d"}}.FindDrop(t.Context(), find)
+	if !errors.Is(err, io.ErrUnexpectedEOF) || !strings.Contains(err.Error(), "--before-gtid 1 ") {
+		t.Errorf("got %v", err)
 	}
 }
 
