@@ -106,7 +106,13 @@ func checksum(ctx context.Context, c mysqlctl.Conn, sql string) (string, error) 
 	if row, err = instance.Row(ctx, c, "SHOW WARNINGS"); err != nil {
 		return "", err
 	}
-	return "", fmt.Errorf("it has no checksum: %s", row["Message"])
+	err = fmt.Errorf("it has no checksum: %s", row["Message"])
+	// mariadb-backup finds the DISCARD in the redo log, and takes the table for a dropped one.
+	if c.MariaDB() && strings.Contains(row["Message"], "Tablespace is missing") {
+		err = fmt.Errorf("%w. After IMPORT TABLESPACE, mariadb-backup leaves the file out until the next checkpoint. "+
+			"Run SET GLOBAL innodb_log_checkpoint_now = ON at the copied server, or restart it", err)
+	}
+	return "", err
 }
 
 // checksumOfColumns returns a query for the checksum of a table, and whether it leaves out columns. These are
