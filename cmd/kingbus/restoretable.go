@@ -240,7 +240,7 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 	t.endProgress()
 	t.findLater(ctx, from, old.Plan)
 	printWarnings(t.out.steps(), old.Warnings, old.Doubts)
-	t.result.Plan = old.Plan
+	t.result.Plan, t.wanted.Donor = old.Plan, old.Plan.OtherDonor(t.source)
 	t.result.Plan.Warnings = slices.Concat(old.Plan.Warnings, old.Warnings)
 	replayed := slices.DeleteFunc(old.Doubts.About(scan.Name(t.wanted.From)), func(d restore.Doubt) bool {
 		return d.Kind == "zone" // the source builds its own indexes

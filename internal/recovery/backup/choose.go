@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/base/input"
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
@@ -49,6 +51,15 @@ type Plan struct {
 	restore.Plan
 
 	manifest backups.Manifest
+}
+
+// OtherDonor returns the name of the backup's server, or "" if that name is this address.
+func (p *Plan) OtherDonor(than mysqlctl.Server) string {
+	name := p.manifest.Server.Name
+	if host, port, err := input.Server(name, 3306); err == nil && host == than.Host && port == than.Port {
+		return ""
+	}
+	return name
 }
 
 // describe fills in what the backup alone determines.

@@ -52,6 +52,9 @@ func (p *Plan) keepWords(old, now *session, t *Table, had map[string]string) {
 		v := t.settings[len(t.settings)-1]
 		p.doubt("fulltext", "on replicas, a FULLTEXT index of %s gets their default stopwords, because the binlog "+
 			"lacks %s = %s. Rebuild the table there with that setting", t.to, v.name, v.value)
+	} else if p.request.Donor != "" {
+		p.doubtWords(t, "the backup has the stopwords of %s, and a replica does not get those of the source's "+
+			"session. If the index had its own, set them, and run ALTER TABLE … FORCE", p.request.Donor)
 	}
 }
 

@@ -27,6 +27,7 @@ type pair struct {
 	flavour     mysqltest.Flavour
 	replica     *mysqltest.Instance
 	exclude     []string
+	donor       string
 }
 
 func connect(i *mysqltest.Instance, user string) Source {
@@ -71,6 +72,7 @@ func (p pair) try(ctx context.Context, table, as string) (plan *Plan, _ error) {
 	if err = errors.Join(err, r.Exclude(p.exclude...)); err != nil {
 		return nil, err
 	}
+	r.Donor = p.donor
 	source := connect(p.source, p.user)
 	err = connect(p.old, "dba")(ctx, func(old mysqlctl.Conn) error {
 		err := source(ctx, func(c mysqlctl.Conn) (err error) {

@@ -72,6 +72,8 @@ func (n Name) quoted() string {
 // Request says what is restored, and under which name.
 type Request struct {
 	From, To Name
+	// Donor names the server of the backup, unless that is the source.
+	Donor string
 
 	// only has the tables if several are requested. From and To then are databases.
 	only        []string

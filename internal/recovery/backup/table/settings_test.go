@@ -94,6 +94,8 @@ func stopwords(p pair) {
 	}
 	p.exec(p.source, "DELETE FROM `wé`.z")
 	p.says(p.restore("wé.own", "late").Doubts.Texts(), "may have changed", "on replicas")
+	p.donor = "r1"
+	p.says(p.restore("wé.usual", "replicated").Doubts.Texts(), "the stopwords of r1")
 }
 
 // sequences: an INSERT into a copy takes no number from the original.
