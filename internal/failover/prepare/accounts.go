@@ -250,7 +250,7 @@ func (p *Plan) planAccounts() {
 		what += "; for rewinds, " + p.opts.Account.User + " may read and change all rows"
 	}
 	// A commit would hang, or be an errant transaction.
-	logged := (!src.SemiSync || src.clients > 0) && src.Channel == nil
+	logged := (!src.SemiSync || src.clients > 0 && !src.otherLink) && src.Channel == nil
 	for _, s := range p.replicas() {
 		// A replica stops at a privilege that its version does not have.
 		logged = logged && p.accountsOf(s, src.events)[0] == p.accountsOf(src, src.events)[0]

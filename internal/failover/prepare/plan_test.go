@@ -176,3 +176,16 @@ func TestFollowWaitingSource(t *testing.T) {
 		}
 	}
 }
+
+// TestLinkOfLostCluster: the source still counts that link as a semi-sync replica, but a logged statement would hang.
+func TestLinkOfLostCluster(t *testing.T) {
+	for _, other := range []bool{false, true} {
+		p := pair()
+		src := p.source()
+		src.SemiSync, src.clients, src.otherLink, src.accounts = true, 1, other, []string{"CREATE USER kingbus"}
+		p.planAccounts()
+		if sql := strings.Join(p.Steps[0].SQL, "; "); strings.Contains(sql, "sql_log_bin = 0") != other {
+			t.Errorf("other link: %v. The source gets: %s", other, sql)
+		}
+	}
+}

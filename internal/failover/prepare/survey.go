@@ -119,6 +119,9 @@ type server struct {
 	clone bool
 	// clients is the number of its semi-sync replicas.
 	clients int
+	// otherLink means that it has the link of another cluster. If that cluster is lost, the link still counts in
+	// clients for a while, but acknowledges nothing.
+	otherLink bool
 	// managed means that the cluster manages it.
 	managed bool
 	// accounts has the statements that the accounts of kingbus still need.
@@ -349,7 +352,7 @@ func (p *Plan) checkSource() error {
 	return nil
 }
 
-// warnOfOtherCluster warns if a kingbus follows the future source already.
+// warnOfOtherCluster warns if a kingbus follows the future source already, and sets its otherLink.
 func (p *Plan) warnOfOtherCluster(ctx context.Context) error {
 	src := p.source()
 	if p.view.Source != "" || p.followsOnly(src) {
@@ -358,10 +361,14 @@ func (p *Plan) warnOfOtherCluster(ctx context.Context) error {
 	return p.on(ctx, src, func(c mysqlctl.Conn) error {
 		followed, err := hasLink(ctx, c)
 		if followed {
+			src.otherLink = true
 			p.warn("another cluster of kingbus follows %s already. To add this machine to it, use `kingbus join`",
 				src.Name)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return src.lookAtStatus(ctx, c) // such a link may have ended since the count
 	})
 }
 
