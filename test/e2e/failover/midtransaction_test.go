@@ -144,23 +144,14 @@ func TestLateStop(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
 	x := startCouple(t, mysqltest.MariaDB118)
-	holder, err := x.replica.Session(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer holder.Close()
-	// The lock holds the applier in its start, where it ignores a stop.
-	const hold = `DO GET_LOCK('a', 0); STOP SLAVE; SET GLOBAL init_slave =
-		"BEGIN NOT ATOMIC WHILE IS_USED_LOCK('a') DO DO SLEEP(0.1); END WHILE; END"; START SLAVE`
-	if err := holder.Exec(t.Context(), hold); err != nil {
-		t.Fatal(err)
-	}
+	// The variable holds the applier in its start, where it ignores a stop. A lock would end with its session, and
+	// kingbus ends the sessions after a failed promotion.
+	rig.Execute(t, x.replica, `SET GLOBAL net_retry_count = 77; STOP SLAVE; SET GLOBAL init_slave =
+		"BEGIN NOT ATOMIC WHILE @@GLOBAL.net_retry_count = 77 DO DO SLEEP(0.1); END WHILE; END"; START SLAVE`)
 	if out, err := x.n.Run("source", "switch", "db2"); err == nil || !strings.Contains(out, "promote: db2: STOP ") {
 		t.Fatalf("the switchover: %v\n%s", err, out)
 	}
-	if err := holder.Exec(t.Context(), "DO RELEASE_LOCK('a')"); err != nil {
-		t.Fatal(err)
-	}
+	rig.Execute(t, x.replica, "SET GLOBAL net_retry_count = DEFAULT")
 	rig.Execute(t, x.source, "INSERT INTO d.t VALUES ()")
 	rig.AwaitValue(t, x.replica, "SELECT COUNT(*) FROM d.t", "1")
 }
