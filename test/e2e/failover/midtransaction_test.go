@@ -107,7 +107,8 @@ func TestMidTransaction(t *testing.T) {
 			change := "SET GLOBAL replica_net_timeout = 3600; " +
 				"CHANGE REPLICATION SOURCE TO SOURCE_CONNECTION_AUTO_FAILOVER = 0, " + options
 			if tc.flavour.MariaDB() {
-				change = "CHANGE MASTER TO MASTER_SSL = " + ssl + ", " + strings.ReplaceAll(options, "SOURCE_", "MASTER_")
+				change = "CHANGE MASTER TO MASTER_SSL = " + ssl + ", " +
+					strings.ReplaceAll(options, "SOURCE_", "MASTER_")
 			}
 			rig.Execute(t, x.replica, "STOP REPLICA; "+change+"; START REPLICA")
 			want := "100"
