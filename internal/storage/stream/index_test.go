@@ -138,7 +138,7 @@ func TestLostIndex(t *testing.T) {
 // with holes, blocks that are lost or not in memory, purges, and restarts from files.
 func TestIndexModel(t *testing.T) {
 	need.NoRace(t)
-	for seed := range seeds(t, need.Size(t, 15, 60)) {
+	for seed := range seeds(t, need.More(t, 15, 60)) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { indexHistory(t, rand.New(rand.NewPCG(seed, 2))) })
 	}
 }

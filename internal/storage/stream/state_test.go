@@ -23,7 +23,7 @@ import (
 // must have the same state.
 func TestStateModel(t *testing.T) {
 	need.NoRace(t)
-	for seed := range seeds(t, need.Size(t, 10, 40)) {
+	for seed := range seeds(t, need.More(t, 10, 40)) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			h := stateHistory{
 				t:    t,

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 )
 
@@ -17,7 +18,8 @@ import (
 func TestMariaDB(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
-	for _, flavour := range []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118} {
+	flavours := []mysqltest.Flavour{mysqltest.MariaDB1011, mysqltest.MariaDB118}
+	for _, flavour := range need.More(t, flavours[:1], flavours) {
 		t.Run(string(flavour), func(t *testing.T) {
 			t.Parallel()
 			testMariaDB(t, flavour)
