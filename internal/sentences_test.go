@@ -30,6 +30,7 @@ var readsText = map[string]string{
 	"dump.start": "MySQL's text, in the words of MariaDB", "instance.readApplier": "MySQL",
 	"instance.readThreads": "MySQL", "instance.fits": "MySQL", "mysqlctl.FailedAt": "MySQL",
 	"instance.AwaitsLock":    "MySQL",
+	"backup.checksum":        "MariaDB; the text only selects advice",
 	"backup.adviceAfterCopy": "the system's text in several errors of CLONE",
 }
 
