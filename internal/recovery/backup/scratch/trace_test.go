@@ -25,8 +25,8 @@ func TestOpenedFiles(t *testing.T) {
 		runTraced(t, mysqld, os.Getenv(tracedData))
 		return
 	}
-	need.Servers(t)
 	need.NoRace(t)
+	need.Servers(t)
 	strace := need.Program(t, "strace")
 	usual := []mysqltest.Flavour{mysqltest.MySQL84, mysqltest.MariaDB118}
 	for _, flavour := range need.More(t, usual, append(usual, mysqltest.MySQL80, mysqltest.MySQL97)) {
