@@ -137,6 +137,7 @@ func (n *Node) startArchive() error {
 		Received:     n.receivedUntil,
 		CurrentUntil: n.witness.CurrentUntil,
 		Peers:        n.archivePeers,
+		Protecting:   n.protecting,
 		Log:          n.log.With("part", "archive"),
 	})
 	n.archives.Watch(func(_ string, r *archiveReport) {

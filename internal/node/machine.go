@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/check"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/raftlog/vfs"
@@ -29,11 +30,8 @@ func (n *Node) avoidsLoopback() bool {
 	return !n.stream.HasIdentity() || n.variables.AvoidsLoopback()
 }
 
-// loopbackServers returns check.Voter.Loopback.
+// loopbackServers returns the servers that would take this node's clients for local ones, unless it avoidsLoopback.
 func (n *Node) loopbackServers(logins []check.Login) (addresses []string) {
-	if n.avoidsLoopback() {
-		return nil
-	}
 	from := n.variables.Values().ReadsFrom
 	reads := n.cfg.Reads.User != "" || len(n.users.Table().ReadsUsers()) > 0
 	if reads && n.route.Loops(from) {
@@ -46,6 +44,23 @@ func (n *Node) loopbackServers(logins []check.Login) (addresses []string) {
 	}
 	slices.Sort(addresses)
 	return slices.Compact(addresses)
+}
+
+// protecting implements upload.Config.Protecting. Each new cluster avoids loopback, but only some have a need for it.
+func (n *Node) protecting() uint16 {
+	r := n.rehearsal.Load()
+	if r == nil {
+		return 0
+	}
+	avoids := r.report.Load().Avoids
+	for _, other := range r.section.All() {
+		avoids = avoids || other.Avoids
+	}
+	if !avoids {
+		return 0
+	}
+	record, _ := formats.Find(formats.Setting, formats.LoopbackKey)
+	return record.Since
 }
 
 // serverFiles says where a server has its data and its binlog.

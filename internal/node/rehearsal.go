@@ -45,6 +45,8 @@ type voterReport struct {
 	// results answer.
 	Asks     int64            `json:"asks,omitempty"`
 	Answered map[string]int64 `json:"answered,omitempty"`
+	// Avoids means that only the setting loopback-clients keeps Loopback empty.
+	Avoids bool `json:"avoids,omitempty"`
 }
 
 // rehearsal tries the logins and looks for the hook.
@@ -173,7 +175,11 @@ func (r *rehearsal) round(ctx context.Context) {
 	for _, t := range trials {
 		next.Logins = append(next.Logins, t.Login)
 	}
-	next.Loopback = r.n.loopbackServers(next.Logins)
+	if local := r.n.loopbackServers(next.Logins); r.n.variables.AvoidsLoopback() {
+		next.Avoids = len(local) > 0
+	} else if !r.n.avoidsLoopback() {
+		next.Loopback = local
+	}
 	r.report.Store(next)
 	if !slices.Equal(next.Logins, last.Logins) || !maps.Equal(next.Answered, last.Answered) {
 		r.n.stream.ReportToAll()

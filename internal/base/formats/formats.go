@@ -267,7 +267,7 @@ func reports() []Record {
 		},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
 		{
-			Report, "voter", 7, map[string]uint16{"forwards": 8, "learner": 8, "loopback": 9},
+			Report, "voter", 7, map[string]uint16{"forwards": 8, "learner": 8, "loopback": 9, "avoids": 9},
 			"whether a voter can log in at the MySQL servers, and has its hook",
 		},
 	}

@@ -54,6 +54,7 @@ func TestLoopback(t *testing.T) {
 	}
 	m := start("new", "")
 	m.logIn(remote)
+	wait.For(t, "the minimum format", m.findMinimum)
 	m.recoverFromArchive()
 	m.logIn(remote)
 	m.Stop()
@@ -75,6 +76,9 @@ func TestLoopback(t *testing.T) {
 		return wait.That(strings.Contains(out, "[clients_as_localhost]"), "%s", out)
 	}))
 	rig.Wants(t, m.Insist("status"), "SECURITY", "kingbus config set loopback-clients=avoid")
+	if m.findMinimum() == nil {
+		t.Error("the archive refuses 0.6.0 for a protection that is off")
+	}
 	m.Insist("config", "set", "loopback-clients=avoid")
 	wait.For(t, "the end of the local session", func() error {
 		_, err := open.Query(t.Context(), "SELECT 1")
@@ -110,6 +114,12 @@ func (m sharedMachine) logIn(account string) (c *wire.Client) {
 		m.T.Fatalf("the client is %s, want %s", got, account)
 	}
 	return c
+}
+
+// findMinimum returns nil if the archive refuses 0.6.0, which would make the clients local.
+func (m sharedMachine) findMinimum() error {
+	_, err := os.Stat(strings.TrimPrefix(m.archive, "file://") + "/cluster/2000000009.json")
+	return err
 }
 
 // recoverFromArchive loses the node. The archive is not encrypted, so it has no variables.

@@ -23,3 +23,20 @@ func TestProtectionRaisesMinimum(t *testing.T) {
 		}
 	})
 }
+
+// TestProtectionOfNode: a protection that a node reports counts without a change of the settings.
+func TestProtectionOfNode(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		r := newRetaining(t)
+		for _, c := range []struct {
+			needs uint16
+			marks int
+		}{{0, 0}, {formats.Newest + 1, 0}, {formats.Newest, 1}} {
+			r.Protecting = func() uint16 { return c.needs }
+			r.ok(r.storeSettings(t.Context()))
+			if marks := objects(t, r.Archive.Store, "cluster/2"); len(marks) != c.marks {
+				t.Errorf("for format %d, the archive has %v", c.needs, marks)
+			}
+		}
+	})
+}

@@ -29,6 +29,9 @@ const (
 // the time, and mean nothing to a cluster that is made from the archive. The list of events is left out,
 // because each event would cause an upload.
 func (t *term) storeSettings(ctx context.Context) error {
+	if err := t.protect(ctx); err != nil {
+		return err
+	}
 	if err := t.updateKeys(ctx); err != nil {
 		return err
 	}
@@ -65,6 +68,22 @@ func (t *term) storeSettings(ctx context.Context) error {
 	return nil
 }
 
+// protect raises the minimum format of the archive to Protecting.
+func (t *term) protect(ctx context.Context) error {
+	if t.Protecting == nil {
+		return nil
+	}
+	needs := t.Protecting()
+	if needs <= t.protected || needs > t.Stream.Status().Node.Format {
+		return nil
+	}
+	err := t.Archive.Require(ctx, needs)
+	if err == nil {
+		t.protected = needs
+	}
+	return err
+}
+
 // A rule of the bucket may remove objects by their age. So the settings must never get old.
 const (
 	checkSettingsEvery = 10 * time.Minute
@@ -86,7 +105,7 @@ func (t *term) checkSettings(ctx context.Context) error {
 			"next_step", "check the lifecycle rules of the store")
 	}
 	if !has || time.Since(t.savedAt) >= renewSettingsEvery {
-		t.revision = 0
+		t.revision, t.protected = 0, 0
 	}
 	return nil
 }

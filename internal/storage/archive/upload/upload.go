@@ -58,6 +58,8 @@ type Config struct {
 	CurrentUntil func(time.Time) time.Time
 	// Peers returns the other nodes of the cluster. It may be nil.
 	Peers func() []Peer
+	// Protecting is formats.Protecting for the protections whose use the settings do not show. It may be nil.
+	Protecting func() uint16
 	// Hold is that of the stream's retention. It may be nil.
 	Hold *Hold
 	Log  *slog.Logger
@@ -146,6 +148,7 @@ type term struct {
 	revision  uint64    // of the settings that storeSettings has seen
 	savedAt   time.Time // when it last stored them
 	checkedAt time.Time // when it last saw the settings in the store
+	protected uint16    // the minimum format that it has stored for Protecting
 	keys      []string  // for which it encrypts
 	state     stateTask
 	audits    auditTask
