@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -132,13 +133,14 @@ func previewNodeRemove(cluster api.Cluster, name string) (string, error) {
 }
 
 // previewVariables shows the present and the new value of each setting.
-func previewVariables(ctx context.Context, c *client, change api.VariablesChange) (string, error) {
+func previewVariables(ctx context.Context, c *client, warnings io.Writer, change api.VariablesChange) (string, error) {
 	all, err := api.OpListVariables.Call(ctx, c.Client)
 	if err != nil {
 		return "", err
 	}
 	var lines []string
-	for _, name := range append(slices.Sorted(maps.Keys(change.Set)), change.Reset...) {
+	names := append(slices.Sorted(maps.Keys(change.Set)), change.Reset...)
+	for _, name := range names {
 		i := slices.IndexFunc(all, func(v variable.Shown) bool { return v.Name == name })
 		if i < 0 {
 			return "", fmt.Errorf("the node has no setting %.64q: see `kingbus config show`", name)
@@ -152,14 +154,13 @@ func previewVariables(ctx context.Context, c *client, change api.VariablesChange
 		if !set {
 			line += " on this node"
 		}
-		switch {
-		case to == v.Value || to == "0":
-		case v.Setting == "retain-age":
+		if v.Setting == "retain-age" && to != v.Value && to != "0" {
 			line += fmt.Sprintf(". `kingbus binlog purge --before %s --dry-run` shows the older files", v.AsSetting(to))
-		case set && limitsArchive(name):
-			line += ". Without --yes, a shorter retention waits for an hour, and `kingbus status` shows what it removes"
 		}
 		lines = append(lines, printable(line))
+	}
+	if slices.ContainsFunc(names, limitsArchive) {
+		lines = append(lines, c.previewRetention(ctx, warnings, change))
 	}
 	return strings.Join(lines, "\n"), nil
 }

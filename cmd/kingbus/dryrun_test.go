@@ -108,6 +108,26 @@ func TestDryRun(t *testing.T) {
 	}
 }
 
+// TestRetentionDryRun: without the leader's answer, the loss is unknown, and not nothing.
+func TestRetentionDryRun(t *testing.T) {
+	for _, c := range []struct {
+		answer, want string
+		code         int
+	}{
+		{`{"files": 2, "newest": "b.000002", "backups": 1}`, "remove 1 of the backups and 2 files", 0},
+		{`{}`, "remove nothing", 0},
+		{`<html>`, "it is unknown", 9},
+	} {
+		r := cannedNode(t, map[string]string{
+			"GET /variables":          `[{"name": "kingbus_archive_retain_monthly", "value": "6"}]`,
+			"POST /variables/preview": c.answer,
+		})("config set archive-retain-monthly=1 --yes --dry-run --strict")
+		if r.code != c.code || !strings.Contains(r.stdout, c.want) {
+			t.Errorf("%s: %+v, want %q and exit code %d", c.answer, r, c.want, c.code)
+		}
+	}
+}
+
 // TestRecoverDryRun: --dry-run outranks both names of the confirmation.
 func TestRecoverDryRun(t *testing.T) {
 	t.Parallel()

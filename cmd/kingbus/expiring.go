@@ -17,11 +17,30 @@ func limitsArchive(name string) bool {
 	return strings.HasPrefix(strings.ToLower(name), "kingbus_archive_retain_")
 }
 
-func expiringText(e upload.Expiring) string {
+// expiringData names the files and backups.
+func expiringData(e upload.Expiring) string {
 	files := fmt.Sprintf("%s (%s, up to %s)", count(e.Files, "file"), config.FormatSize(e.Bytes), printable(e.Newest))
+	return e.With(files)
+}
+
+// previewRetention says what a change would remove from the archive.
+func (c *client) previewRetention(ctx context.Context, warnings io.Writer, change api.VariablesChange) string {
+	const waits = ". A shorter retention waits for an hour, unless you give --yes to `kingbus config set`"
+	e, err := api.OpPreviewRetention.Call(ctx, c.Client, change)
+	switch {
+	case err != nil:
+		fmt.Fprintln(warnings, "warning: preview the retention:", printable(err.Error()))
+		return "it is unknown what the change would remove from the archive" + waits
+	case e.Files+e.Backups == 0:
+		return "the change would remove nothing from the archive now"
+	}
+	return "the change would remove " + expiringData(e) + " from the archive" + waits
+}
+
+func expiringText(e upload.Expiring) string {
 	return fmt.Sprintf("the shorter retention removes %s from the archive at %s. To keep them, undo "+
 		"the change before that. To remove them now, run `kingbus config set` with --yes",
-		e.With(files), timeText(e.At))
+		expiringData(e), timeText(e.At))
 }
 
 // archiveStatus returns the status of the archive. It is zero if the node does not answer.

@@ -47,7 +47,7 @@ how many. With --json, "changed" is false if the cluster had these values alread
 				fmt.Fprintln(p.warnings(), "warning:", doubt)
 			}
 			c.warnOfNetworks(ctx, p.warnings(), set["kingbus_primary_networks"])
-			return out.planned(previewVariables(ctx, c, api.VariablesChange{Set: set}))
+			return out.planned(previewVariables(ctx, c, p.warnings(), api.VariablesChange{Set: set}))
 		}
 		names := slices.Collect(maps.Keys(set))
 		var before upload.Status
@@ -192,7 +192,7 @@ func configResetCommand(p process) *cobra.Command {
 			change.Reset = append(change.Reset, name)
 		}
 		if *dry {
-			return out.planned(previewVariables(ctx, c, change))
+			return out.planned(previewVariables(ctx, c, p.warnings(), change))
 		}
 		if err := api.OpChangeVariables.Call(ctx, c.Client, change); err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/storage/archive/inspect"
+	"kingbus/internal/storage/archive/upload"
 )
 
 // Archive reads the archive.
@@ -22,6 +23,8 @@ type Archive interface {
 	Verify(ctx context.Context, progress func(done, total uint64)) (inspect.Verified, error)
 	// ConfirmRetention lets the present retention of the archive apply without waiting.
 	ConfirmRetention(ctx context.Context) error
+	// PreviewRetention returns what a confirmed change would remove from the archive now.
+	PreviewRetention(ctx context.Context, c api.VariablesChange) (upload.Expiring, error)
 }
 
 var (

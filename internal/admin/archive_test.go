@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/storage/archive/inspect"
+	"kingbus/internal/storage/archive/upload"
 )
 
 // oneFile is an archive with one file.
@@ -63,5 +64,9 @@ func TestArchive(t *testing.T) {
 }
 
 func (oneFile) ConfirmRetention(context.Context) error { return nil }
+
+func (oneFile) PreviewRetention(context.Context, api.VariablesChange) (upload.Expiring, error) {
+	return upload.Expiring{}, nil
+}
 
 func (oneFile) Backups(context.Context) (inspect.BackupList, error) { return inspect.BackupList{}, nil }

@@ -149,6 +149,7 @@ func (s *Server) settingRoutes() []route {
 		serveRead(s, api.OpListSettings, s.settings),
 		serveRead(s, api.OpListVariables, s.variables),
 		serveChange(s, api.OpChangeVariables, s.changeVariables),
+		serveExchange(s, api.OpPreviewRetention, s.previewRetention),
 		serveRead(s, api.OpListUsers, s.users),
 		serveChange(s, api.OpCreateUser, s.addUser),
 		serveChange(s, api.OpChangeUser, s.changeUser),

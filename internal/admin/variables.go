@@ -7,6 +7,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/storage/archive/upload"
 )
 
 // Variables manages the settings that apply to all nodes and can be changed. *variable.Store
@@ -33,4 +34,11 @@ func (s *Server) changeVariables(ctx context.Context, _ *http.Request, c api.Var
 		err = s.cfg.Archive.ConfirmRetention(ctx)
 	}
 	return "variables: " + brief(c), err
+}
+
+func (s *Server) previewRetention(
+	ctx context.Context, _ *http.Request, c api.VariablesChange,
+) (upload.Expiring, string, error) {
+	e, err := s.cfg.Archive.PreviewRetention(ctx, c)
+	return e, "", err
 }

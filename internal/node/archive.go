@@ -140,6 +140,7 @@ func (n *Node) startArchive() error {
 		Protecting:   n.protecting,
 		Log:          n.log.With("part", "archive"),
 	})
+	n.answerPreview()
 	n.archives.Watch(func(_ string, r *archiveReport) {
 		if r != nil && r.Status != nil && r.URL == store.Redacted(n.cfg.Archive.URL) {
 			n.uploader.Learn(*r.Status)
@@ -339,13 +340,6 @@ func (r archiveReader) open(ctx context.Context) (*archive.Archive, error) {
 		err = fmt.Errorf("%w: %w", admin.ErrArchiveAway, err)
 	}
 	return r.n.archive, err
-}
-
-func (r archiveReader) ConfirmRetention(ctx context.Context) error {
-	if err := r.n.stream.CatchUp(ctx); err != nil { // the change of the variables comes first
-		return err
-	}
-	return upload.Confirm(ctx, r.n.stream, r.n.variables.Values().Archive.In(r.n.stream.Status().Node.Format))
 }
 
 func (r archiveReader) List(ctx context.Context) (inspect.Listing, error) {

@@ -3,6 +3,7 @@ package api
 import (
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/storage/archive/upload"
 )
 
 // The operations on settings and accounts.
@@ -14,6 +15,9 @@ var (
 	OpChangeVariables = change[VariablesChange]("PATCH /api/v1/variables", "changeVariables", MayChange,
 		"Change or reset variables on all nodes (SET PERSIST, RESET PERSIST)",
 		takes("a change of variables"))
+	OpPreviewRetention = exchange[VariablesChange, upload.Expiring]("POST /api/v1/variables/preview",
+		"previewRetention", MayLook, "What a confirmed change of variables would remove from the archive now",
+		takes("a change of variables"), internal)
 	OpListUsers = read[[]User]("GET /api/v1/users", "listUsers", MayLook,
 		"The accounts")
 	OpCreateUser = change[UserChange]("POST /api/v1/users", "createUser", MayChange,

@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/sql"
+	"kingbus/internal/raftlog/meta"
 )
 
 // Shown is a variable in the form of the HTTP API.
@@ -116,33 +117,47 @@ func (d Definition) parse(text string) (sql.Value, error) {
 // of Lookup, and values those of Translate. The errors are ErrNoVariable, *ValueError, and those of
 // meta.Decide.
 func (s *Store) Change(ctx context.Context, set map[string]string, reset []string) error {
-	return s.change(ctx, func(values map[string]json.RawMessage) error {
-		for _, name := range reset {
-			d, there := Lookup(name)
-			if !there {
-				return unknown(name)
-			}
-			delete(values, d.Name)
+	return s.change(ctx, func(values map[string]json.RawMessage) error { return assign(values, set, reset) })
+}
+
+// After returns the values that would be in effect after a Change.
+func (s *Store) After(set map[string]string, reset []string) (Values, error) {
+	values, err := decode(s.settings.Settings().Values[Key])
+	if err == nil {
+		err = assign(values, set, reset)
+	}
+	if err != nil {
+		return Values{}, err
+	}
+	return Effective(s.own, meta.Settings{Values: map[string]json.RawMessage{Key: meta.Encode(values)}})
+}
+
+func assign(values map[string]json.RawMessage, set map[string]string, reset []string) error {
+	for _, name := range reset {
+		d, there := Lookup(name)
+		if !there {
+			return unknown(name)
 		}
-		for name, text := range set {
-			d, there := Lookup(name)
-			if !there {
-				return unknown(name)
-			}
-			text, err := d.Translate(name, text)
-			if err != nil {
-				return err
-			}
-			v, err := d.parse(text)
-			if err != nil {
-				return err
-			}
-			b, err := json.Marshal(d.encode(v))
-			if err != nil {
-				return err
-			}
-			values[d.Name] = b
+		delete(values, d.Name)
+	}
+	for name, text := range set {
+		d, there := Lookup(name)
+		if !there {
+			return unknown(name)
 		}
-		return nil
-	})
+		text, err := d.Translate(name, text)
+		if err != nil {
+			return err
+		}
+		v, err := d.parse(text)
+		if err != nil {
+			return err
+		}
+		b, err := json.Marshal(d.encode(v))
+		if err != nil {
+			return err
+		}
+		values[d.Name] = b
+	}
+	return nil
 }

@@ -91,13 +91,19 @@ func (u *Uploader) inventory(st stream.Status, ids []string) (backups.Inventory,
 
 // plan applies a policy to the last listing.
 func (t *term) plan(p backups.Policy) backups.Plan {
-	nodes, _ := t.nodes()
-	st, ids := t.Stream.Status(), readingKeys(t.recipientsIn(t.Stream.Settings()), nodes)
-	t.mu.Lock()
-	v, _ := t.inventory(st, ids)
-	t.mu.Unlock()
-	head, _ := t.Archive.Split()
-	return v.Plan(p, head)
+	plan, _ := t.planner()
+	return plan(p)
+}
+
+// planner returns a function that applies policies to the last listing. listed is that of inventory.
+func (u *Uploader) planner() (plan func(backups.Policy) backups.Plan, listed bool) {
+	nodes, _ := u.nodes()
+	st, ids := u.Stream.Status(), readingKeys(u.recipientsIn(u.Stream.Settings()), nodes)
+	u.mu.Lock()
+	v, listed := u.inventory(st, ids)
+	u.mu.Unlock()
+	head, _ := u.Archive.Split()
+	return func(p backups.Policy) backups.Plan { return v.Plan(p, head) }, listed
 }
 
 // removeBackups removes the backups that have expired, and the remains of interrupted ones. It returns

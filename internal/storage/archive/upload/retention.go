@@ -160,6 +160,19 @@ func (l Limits) expiring(plan func(backups.Policy) backups.Plan) *Expiring {
 	return e
 }
 
+// Preview returns what a retention would remove now, beyond the present one. It changes nothing.
+func (u *Uploader) Preview(r archive.Retention) (Expiring, error) {
+	plan, listed := u.planner()
+	if !listed {
+		return Expiring{}, errors.New("the leader has not listed the archive yet: see `kingbus status`")
+	}
+	st := u.Stream.Status()
+	if e := (Limits{u.retention(), r.In(st.Node.Format), st.Now}).expiring(plan); e != nil {
+		return *e, nil
+	}
+	return Expiring{At: st.Now}, nil
+}
+
 // With returns a text about the files, together with the backups.
 func (e Expiring) With(files string) string {
 	switch {

@@ -88,3 +88,25 @@ func TestRetentionOfOneNode(t *testing.T) {
 		}
 	})
 }
+
+// TestPreview: a confirmed retention removes the files of its preview. Without a listing, they are unknown.
+func TestPreview(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		r := newRetaining(t)
+		r.ok(r.listBackups(t.Context()))
+		time.Sleep(time.Minute)
+		for age, want := range map[time.Duration]int{0: 0, time.Hour: 0, time.Second: 2} {
+			if e, err := r.Preview(archive.Retention{Age: age}); err != nil || e.Files != want {
+				t.Errorf("%s: got %+v and %v, want %d files", age, e, err, want)
+			}
+		}
+		r.after(0, 3, 0)
+		r.limit.Age = time.Second
+		r.ok(Confirm(t.Context(), r.source.Stream, r.limit))
+		r.after(0, 1, 0)
+		r.forget()
+		if e, err := r.Preview(r.limit); err == nil {
+			t.Errorf("a former leader has answered %+v", e)
+		}
+	})
+}
