@@ -68,12 +68,17 @@ func (p *Plan) addAt(s *server, what string, statements []string, run func(conte
 // addSQL adds a step that runs statements.
 func (p *Plan) addSQL(s *server, what string, statements ...string) {
 	p.addAt(s, what, statements, func(ctx context.Context, _ Operator) error {
-		err := p.exec(ctx, s, statements...)
-		if err != nil && slices.Contains(statements, instance.AllowWrites) {
-			err = errors.Join(err, p.undo(ctx, s, instance.RefuseWrites))
-		}
-		return err
+		return p.execWriting(ctx, s, statements)
 	})
+}
+
+// execWriting is exec that turns super_read_only on again after a failure, if the statements turn it off.
+func (p *Plan) execWriting(ctx context.Context, s *server, statements []string) error {
+	err := p.exec(ctx, s, statements...)
+	if err != nil && slices.Contains(statements, instance.AllowWrites) {
+		err = errors.Join(err, p.undo(ctx, s, instance.RefuseWrites))
+	}
+	return err
 }
 
 // addWait adds a step that waits until check returns nil.

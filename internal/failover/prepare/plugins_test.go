@@ -12,12 +12,12 @@ import (
 
 // TestPluginsComeFirst: after SET PERSIST innodb_flush_log_at_trx_commit, INSTALL PLUGIN can deadlock a server.
 func TestPluginsComeFirst(t *testing.T) {
-	for _, persisted := range [][]string{nil, {"innodb_io_capacity"}} {
+	for _, persisted := range [][]string{nil, {"audit_log_policy"}} {
 		p := pair()
 		s := p.source()
 		(&instancetest.Server{Variables: s.Variables}).Set("innodb_flush_log_at_trx_commit=2 " +
 			"rpl_semi_sync_source_enabled")
-		s.clone, s.pluginSettings = false, persisted
+		s.clone, s.persisted.others = false, persisted
 		p.planSettings(s)
 		var got []string
 		for _, step := range p.Steps {
@@ -39,22 +39,51 @@ func TestPluginsComeFirst(t *testing.T) {
 	}
 }
 
-// TestPluginSettings: the warning names the variables that MySQL sets again.
-func TestPluginSettings(t *testing.T) {
+// TestPersistedVariables: a plain INSTALL PLUGIN applies persisted values, and can deadlock in that. The step
+// applies none, and keeps all, also if it fails.
+func TestPersistedVariables(t *testing.T) {
 	ctx, inst := t.Context(), mysqltest.Start(t, mysqltest.Options{Own: true, Persist: true})
 	if err := inst.CreateUser(ctx, mysqltest.User{Name: "dba", Password: "secret", Grants: "ALL"}); err != nil {
 		t.Fatal(err)
 	}
-	set, err := inst.QueryValue(ctx, "SET PERSIST_ONLY innodb_io_capacity = 321, binlog_expire_logs_seconds = 321, "+
-		"sync_binlog = 321; INSTALL PLUGIN clone SONAME 'mysql_clone.so'; SELECT GROUP_CONCAT(variable_name) "+
-		"FROM performance_schema.global_variables WHERE variable_value = '321' AND variable_name <> 'server_id'")
-	if err != nil {
-		t.Fatal(err)
+	value := func(query string) string {
+		t.Helper()
+		got, err := inst.QueryValue(ctx, query)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return got
 	}
-	s := pair().source()
+	const (
+		install = "INSTALL PLUGIN clone SONAME 'mysql_clone.so'"
+		applied = "SELECT CONCAT_WS('', GROUP_CONCAT(variable_name)) FROM performance_schema.global_variables " +
+			"WHERE variable_value = '321' AND variable_name <> 'server_id'"
+		stored = "SELECT GROUP_CONCAT(variable_name, '=', variable_value ORDER BY variable_name) " +
+			"FROM performance_schema.persisted_variables"
+	)
+	value("SET PERSIST_ONLY innodb_io_capacity = 300, binlog_expire_logs_seconds = 321, sync_binlog = 321, " +
+		"innodb_read_io_threads = 5, innodb_max_dirty_pages_pct = 80.5, innodb_stats_method = nulls_ignored, " +
+		"innodb_flush_method = 'O_DSYNC', innodb_print_all_deadlocks = ON, innodb_redo_log_archive_dirs = ''; " +
+		stored)
+	p := pair()
+	s := p.source()
+	p.opts.Dial = mysqlctl.Dial
 	s.Server = mysqlctl.Server{Host: "127.0.0.1", Port: uint16(inst.Port), User: "dba", Password: "secret"}
-	err = mysqlctl.On(ctx, s.Server, func(c mysqlctl.Conn) error { return s.lookAtPlugins(ctx, c) })
-	if err != nil || !slices.Equal(s.pluginSettings, []string{set}) {
-		t.Errorf("got %q and %v, but MySQL has set %q", s.pluginSettings, err, set)
+	err := p.on(ctx, s, func(c mysqlctl.Conn) error { return s.lookAtPlugins(ctx, c) })
+	if err != nil || !slices.Equal(s.persisted.others, []string{"innodb_redo_log_archive_dirs"}) {
+		t.Fatalf("got %+v and %v", s.persisted, err)
+	}
+	p.addInstall(s, "install", []string{install})
+	want := value("SET PERSIST_ONLY innodb_io_capacity = 321; " + stored) // after the plan
+	for _, installed := range []bool{false, true} {
+		if err := p.Steps[0].run(ctx, nil); (err != nil) != installed {
+			t.Fatalf("with the plugin installed: %t, got %v", installed, err)
+		}
+		if got, set := value(stored), value(applied); got != want || set != "" {
+			t.Errorf("MySQL has set %q, and persisted %s; want %s", set, got, want)
+		}
+	}
+	if set := value("UNINSTALL PLUGIN clone; " + install + "; " + applied); set != "innodb_io_capacity" {
+		t.Errorf("without the step, MySQL has set %q", set)
 	}
 }

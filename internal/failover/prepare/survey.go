@@ -139,9 +139,8 @@ type server struct {
 	// assigned are the variables that were set with SQL. unloaded are plugins that only mysql.plugin has.
 	assigned, unloaded []string
 	// chosen are the variables that were set in any way.
-	chosen []string
-	// pluginSettings are the persisted variables that belong to plugins.
-	pluginSettings []string
+	chosen    []string
+	persisted persisted
 	// persistedErrors is the max_connect_errors in mysqld-auto.cnf, or 0.
 	persistedErrors uint64
 	// mark and standing compare a replica with its source.
