@@ -16,6 +16,9 @@ import (
 func (c *Config) readUpgrade(environ []string, file *settingsFile) error {
 	for i, s := range Settings() {
 		switch origin := c.given[i].Origin; {
+		case slices.Contains(file.newForms, s.Key) && file.values[s.Key].text != "": // its removal would admit all
+			c.Newer = append(c.Newer, fmt.Sprintf("the spelling of %s (%s:%d; keep the values, in one line with "+
+				"commas and without brackets)", s.Key, file.name, file.values[s.Key].line))
 		case slices.Contains(file.newForms, s.Key):
 			c.Newer = append(c.Newer, "the list or null of "+s.Key+" ("+file.name+")")
 		case origin == OriginDefault:

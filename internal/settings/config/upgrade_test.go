@@ -42,7 +42,8 @@ func TestNewerForms(t *testing.T) {
 		"primary-networks: [10.0.0.0/8]": "",
 		"primary-networks: []":           "the list or null of primary-networks (FILE), ",
 
-		"primary-networks: [10.0.0.1, 10.0.0.2]": "the list or null of primary-networks (FILE), ",
+		"primary-networks: [10.0.0.1, 10.0.0.2]": "the spelling of primary-networks " +
+			"(FILE:1; keep the values, in one line with commas and without brackets), ",
 	} {
 		if err := os.WriteFile(file, []byte(line), 0o600); err != nil {
 			t.Fatal(err)
