@@ -68,11 +68,14 @@ const bypassNext = "change that at the source, or accept the loss with " +
 const startSource = "start the source, which loses nothing. `kingbus source failover` replaces it " +
 	"without these commits, and `kingbus server rejoin NAME` saves them later"
 
+// noneReady follows the advice to fail over.
+const noneReady = ". No server is ready for that yet: `kingbus server list` shows what each one lacks"
+
 // byHand returns the next step once the source is lost.
 func byHand(f Facts) string {
 	next := "start the source, or make sure that it stays down and run `kingbus source failover`"
 	if f.NoCandidate != "" {
-		next += ". No server is ready for that yet: `kingbus server list` shows what each one lacks"
+		next += noneReady
 	}
 	return next
 }
@@ -142,7 +145,7 @@ func obstacle(f Facts) (why, next string) {
 	case f.Emergency:
 		return unsettledEmergency, emergencyNext(f)
 	case f.Stalled && stallObstacle(f) != "":
-		return stallObstacle(f), stalledNext
+		return stallObstacle(f), stalledNext(f)
 	case f.AnswersAt != "" && !f.Linked:
 		why, next = Detour(f.AnswersAt)
 		return "the source is not lost, because " + why, next

@@ -37,3 +37,13 @@ func stallObstacle(f Facts) string {
 	}
 	return ""
 }
+
+// stalledNext returns the next step for a source with Facts.Stalled.
+func stalledNext(f Facts) string {
+	next := "check the disk of the source and its max_connections, and free space there. " +
+		"Or replace the source with `kingbus source failover --force`"
+	if f.Candidate == "" && f.NoCandidate != "" && !f.Follow {
+		next += noneReady
+	}
+	return next
+}

@@ -35,3 +35,20 @@ func TestStallObstacles(t *testing.T) {
 		}
 	}
 }
+
+// TestStallWithoutCandidate: the advice does not hide that a forced failover has no server.
+func TestStallWithoutCandidate(t *testing.T) {
+	for _, tc := range []struct {
+		candidate, none string
+		warns           bool
+	}{{"db2", "", false}, {"db2", "db1 has a filter", false}, {"", "", false}, {"", "db2 is down", true}} {
+		v := Of(Facts{
+			Auto: true, Managed: true, Linked: true, Stalled: true, Candidate: tc.candidate, NoCandidate: tc.none,
+		})
+		for _, next := range []string{v.Writes.Next, v.Failover.Next} {
+			if strings.Contains(next, "No server is ready") != tc.warns {
+				t.Errorf("%+v: %s", tc, next)
+			}
+		}
+	}
+}

@@ -162,16 +162,13 @@ const (
 	WritesUnknown WritesCode = "unknown"
 )
 
-const stalledNext = "check the disk of the source and its max_connections, and free space there. " +
-	"Or replace the source with `kingbus source failover --force`"
-
 // StalledCauses are the known causes of Facts.Stalled.
 const StalledCauses = "its disk may be full or hang, or it has no free connection"
 
 func writesOf(f Facts) Writes {
 	if f.Stalled && !f.Switching {
 		return Writes{
-			Code: WritesBlocked, Stalled: true, Next: stalledNext,
+			Code: WritesBlocked, Stalled: true, Next: stalledNext(f),
 			Text: "commits at the source make no progress, and do not wait for kingbus: " + StalledCauses,
 		}
 	}
