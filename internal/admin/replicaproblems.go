@@ -43,6 +43,20 @@ func (p *problems) source(l fleet.Listed, t api.Topology) {
 	}
 }
 
+// unreadByLeader returns a finding for each server that the leader's survey could not read, unless the node's own
+// list has an error for it.
+func unreadByLeader(survey []health.Finding, own []fleet.Listed) (found []health.Finding) {
+	for _, seen := range survey {
+		f := health.Unreachable(seen.Server, "") // the survey has no next step
+		failed := func(l fleet.Listed) bool { return l.Name == seen.Server && l.Error != "" }
+		if seen.ID == f.ID && !slices.ContainsFunc(own, failed) {
+			f.About, f.Name, f.Text = health.AboutServer, seen.Server, seen.Text
+			found = append(found, f)
+		}
+	}
+	return found
+}
+
 // troubleOf returns what to repair at a managed server that is not the source.
 func troubleOf(l fleet.Listed, t api.Topology) health.Findings {
 	if l.Error != "" {

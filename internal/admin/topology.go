@@ -104,7 +104,11 @@ func (s *Server) topology(servers []fleet.Listed) api.Topology {
 		}
 	}
 	s.rates.fill(&t, reports)
-	t.Problems = problemsOf(check.List(s.clusterOf(st)), t, reports)
+	findings := check.List(s.clusterOf(st))
+	if s.managed.late() {
+		findings = append(findings, unreadByLeader(factsOf(st.Source).Findings, servers)...)
+	}
+	t.Problems = problemsOf(findings, t, reports)
 	return t
 }
 

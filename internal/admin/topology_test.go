@@ -10,6 +10,8 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
+	"kingbus/internal/health/verdict"
 )
 
 // listed has managed servers without MySQL. They do not answer after the end of a request.
@@ -58,5 +60,30 @@ func TestTopologyLeft(t *testing.T) {
 	s.Handler().ServeHTTP(httptest.NewRecorder(), r)
 	if strings.Contains(get(s, "/api/v1/topology").Body.String(), "canceled") {
 		t.Error("the next client gets the error of the first one")
+	}
+}
+
+// TestTopologyFrozenServer: while a node waits for a server, the leader's finding names it once.
+func TestTopologyFrozenServer(t *testing.T) {
+	st := sample()
+	st.Source.Facts = &verdict.Facts{Findings: []health.Finding{health.Unreachable("db2", "no reply")}}
+	s := newServerWith(t, func(cfg *Config) { cfg.Status = func() api.Status { return st } })
+	well, failed := twoServers().list, twoServers().list
+	failed[1].Error = "no reply"
+	for i, tc := range []struct {
+		asking bool
+		last   []fleet.Listed
+		want   int
+	}{{true, nil, 1}, {true, well, 1}, {true, failed, 1}, {false, well, 0}} {
+		s.managed.asking = tc.asking
+		got := 0
+		for _, p := range s.topology(tc.last).Problems {
+			if p.Name == "db2" && strings.Contains(p.Text, "no reply") && p.Next != "" {
+				got++
+			}
+		}
+		if got != tc.want {
+			t.Errorf("case %d: db2 has %d problems, want %d", i, got, tc.want)
+		}
 	}
 }

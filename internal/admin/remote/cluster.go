@@ -102,8 +102,12 @@ const reportsWait = 5 * time.Second
 
 // Topology waits a while for the reports of all nodes that are up. They begin only after the first request.
 func (c Cluster) Topology(ctx context.Context, wait time.Duration) (api.Topology, error) {
-	for end := time.Now().Add(wait); ; {
+	var end time.Time
+	for {
 		t, err := api.OpGetTopology.Call(ctx, c.Client)
+		if end.IsZero() { // the node asks for the reports only after it has waited for the servers
+			end = time.Now().Add(wait)
+		}
 		complete := true
 		for _, n := range t.Nodes {
 			_, reported := t.Flags[n.Name]

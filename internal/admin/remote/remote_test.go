@@ -29,6 +29,9 @@ import (
 	"kingbus/test/kit/bubble"
 )
 
+// slow is a response that takes two seconds.
+type slow struct{ api.Topology }
+
 // scripted returns a client whose node gives these responses in turn, and then repeats the last one.
 func scripted(responses ...any) (_ *api.Client, requests *atomic.Int32) {
 	requests = new(atomic.Int32)
@@ -36,6 +39,9 @@ func scripted(responses ...any) (_ *api.Client, requests *atomic.Int32) {
 		next, status := responses[min(int(requests.Add(1)), len(responses))-1], http.StatusOK
 		if _, failed := next.(api.Failure); failed {
 			status = http.StatusConflict
+		}
+		if _, is := next.(slow); is {
+			time.Sleep(2 * time.Second)
 		}
 		body, err := json.Marshal(next)
 		near, far := net.Pipe()
@@ -154,4 +160,15 @@ func TestReplayFails(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestTopologyAfterSlowResponse: a frozen server delays the first response, and with it the reports.
+func TestTopologyAfterSlowResponse(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		first := api.Topology{Nodes: []cluster.MemberStatus{{Member: cluster.Member{Name: "k2"}, Up: true}}}
+		client, _ := scripted(slow{first}, api.Topology{Nodes: first.Nodes, Flags: map[string][]string{"k2": {}}})
+		if got, err := (Cluster{Client: client}).Topology(t.Context(), time.Second); err != nil || len(got.Flags) != 1 {
+			t.Errorf("got the reports %v, and the error %v", got.Flags, err)
+		}
+	})
 }
