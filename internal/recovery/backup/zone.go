@@ -117,8 +117,8 @@ func doubtZone(ctx context.Context, r *Restored) error {
 		tables, err := schema.ZonedIndexes(ctx, c)
 		for _, table := range tables {
 			r.Doubts.Add("zone", fmt.Sprintf("an index of %s may miss rows, because it depends on the time zone, and "+
-				"this machine may have another zone than the source. Drop the index, and add it again in "+
-				"the zone of the source, or restore again with that zone in TZ", table))
+				"this machine may have another zone than the source. Drop the index, and add it in "+
+				"the zone of the source with a second statement, or restore again with that zone in TZ", table))
 		}
 		return err
 	})

@@ -11,6 +11,11 @@ import (
 	"kingbus/internal/storage/scan"
 )
 
+// RebuildFulltext is the advice that gives a table the stopwords of the session. InnoDB keeps the old ones while
+// the table has any FULLTEXT index. ALTER TABLE … FORCE would copy such a table, and MySQL then changes a TIMESTAMP
+// in the hour that occurs twice.
+const RebuildFulltext = "drop all FULLTEXT indexes of the table, and add each in a separate statement"
+
 // fulltexts finds the FULLTEXT indexes that a replay builds. InnoDB takes their stopwords from the session, at each
 // rebuild of the table. The binlog does not have those variables.
 type fulltexts struct {
@@ -95,7 +100,7 @@ func (f *fulltexts) doubts() (all Doubts) {
 		all = append(all, Doubt{Kind: "fulltext", GTIDs: x.gtids, tables: x.tables, Text: fmt.Sprintf(
 			"a FULLTEXT index of %s may find other rows, because %s may have built it, and the binlog lacks the "+
 				"stopwords of that session. If it had its own innodb_ft_enable_stopword or "+
-				"innodb_ft_user_stopword_table, set the same, and run ALTER TABLE … FORCE", x.names(), x.gtids[0])})
+				"innodb_ft_user_stopword_table, set the same, %s", x.names(), x.gtids[0], RebuildFulltext)})
 	}
 	return all
 }

@@ -95,6 +95,15 @@ func TestFulltexts(t *testing.T) {
 	}
 }
 
+// TestFulltextAdvice: the advice copies no table, because that can change a TIMESTAMP.
+func TestFulltextAdvice(t *testing.T) {
+	var f fulltexts
+	f.follow(&scan.Statement{Schema: "d", Text: "CREATE FULLTEXT INDEX i ON t (a)"}, gtid.GTID{GNO: 1})
+	if got := f.doubts()[0].Text; strings.Contains(got, "FORCE") || !strings.Contains(got, "drop all FULLTEXT") {
+		t.Errorf("got %q", got)
+	}
+}
+
 // severalEvents is a MariaDB 12 with a trigger for INSERT OR DELETE.
 type severalEvents struct{}
 

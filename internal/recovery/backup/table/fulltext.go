@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/recovery/restore"
 )
 
 // tokenVariables decide which words a FULLTEXT index has. Only a restart changes them.
@@ -51,10 +52,10 @@ func (p *Plan) keepWords(old, now *session, t *Table, had map[string]string) {
 	if len(t.settings) > 0 {
 		v := t.settings[len(t.settings)-1]
 		p.doubt("fulltext", "on replicas, a FULLTEXT index of %s gets their default stopwords, because the binlog "+
-			"lacks %s = %s. Rebuild the table there with that setting", t.to, v.name, v.value)
+			"lacks %s = %s. Set that there, %s", t.to, v.name, v.value, restore.RebuildFulltext)
 	} else if p.request.Donor != "" {
 		p.doubtWords(t, "the backup has the stopwords of %s, and a replica does not get those of the source's "+
-			"session. If the index had its own, set them, and run ALTER TABLE … FORCE", p.request.Donor)
+			"session. If the index had its own, set them, %s", p.request.Donor, restore.RebuildFulltext)
 	}
 }
 

@@ -167,6 +167,6 @@ func (p *Plan) settleZone(t *Table, now *session, build func(zone string) bool) 
 	}
 	if t.zoned.index && t.Rows > 0 {
 		p.doubt("zone", "an index of %s depends on the time zone, and was built in the zone %s. If applications "+
-			"use another one, drop the index, and add it again in theirs", t.to, zone)
+			"use another one, drop the index, and add it in theirs with a second statement", t.to, zone)
 	}
 }
