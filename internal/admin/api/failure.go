@@ -11,7 +11,7 @@ type Failure struct {
 	// replica, but gets no binlog. "rejoining" is for a server that the leader is rewinding or rejoining.
 	// "not_rewindable" is for a server that a rewind refuses.
 	Reason string `json:"reason,omitempty"`
-	// Flags has the flags of the command line that Next tells to add, if they are a way on.
+	// Flags has the flags of the command line that Next tells to add, if they are a remedy.
 	Flags string `json:"flags,omitempty"`
 }
 

@@ -145,7 +145,7 @@ type Writes struct {
 	Stalled bool `json:"stalled,omitempty"`
 	// Next is what an operator can do, if there is a certain step.
 	Next string `json:"next,omitempty"`
-	// Command is the command in Next, if it is the usual way on and needs no further argument.
+	// Command is the command in Next, if it is the usual remedy and needs no further argument.
 	Command string `json:"command,omitempty"`
 	// Since is the earliest time at which the cause of blocked writes was seen. It is missing if that is not
 	// known.
