@@ -175,7 +175,8 @@ func (r *rehearsal) round(ctx context.Context) {
 	for _, t := range trials {
 		next.Logins = append(next.Logins, t.Login)
 	}
-	if local := r.n.loopbackServers(next.Logins); r.n.variables.AvoidsLoopback() {
+	local := r.n.loopbackServers(next.Logins)
+	if r.n.variables.AvoidsLoopback() {
 		next.Avoids = len(local) > 0
 	} else if !r.n.avoidsLoopback() {
 		next.Loopback = local
