@@ -32,13 +32,19 @@ func shortStatus(st api.Status, t api.Topology, width int) string {
 	var b strings.Builder
 	row, v := wrappingRow(&b, width), t.Verdict
 	printWrites(row, t.Now, v)
+	before := b.Len()
 	printProblems(row, st, t)
 	printNodeFaults(row, st)
+	healthy := b.Len() == before
 	v.Loss.Except = v.Loss.ShortExcept()
 	printOutlook(row, v)
 	printUpgrade(row, st)
-	if v.Writes.Code != verdict.WritesBlocked { // in an outage, the cause must not scroll off the screen
-		printParts(row, st, t)
+	var parts strings.Builder
+	printParts(wrappingRow(&parts, width), st, t)
+	const room = 22 // of 24 lines, without the last row and the prompt
+	fits := strings.Count(b.String()+parts.String(), "\n") <= room
+	if v.Writes.Code != verdict.WritesBlocked && (healthy || fits) { // a problem must not scroll off the screen
+		b.WriteString(parts.String())
 	}
 	row("more", "`kingbus status --all` has all details, and `kingbus check` tests the set-up")
 	return b.String()

@@ -44,6 +44,21 @@ func TestShortStatusFits(t *testing.T) {
 	}
 }
 
+// TestProblemsStayOnScreen: the summary of the parts gives way to the problems.
+func TestProblemsStayOnScreen(t *testing.T) {
+	st, topology := healthySite()
+	for n := 1; n <= 12; n++ {
+		topology.Problems = append(topology.Problems, api.Problem{About: "server", Text: "it lags"})
+		text := shortStatus(st, topology, 100)
+		if strings.Count(text, "\n") > 23 || strings.Count(text, "it lags") != n {
+			t.Errorf("with %d problems:\n%s", n, text)
+		}
+		if n == 1 && !strings.Contains(text, "db1:3306") {
+			t.Errorf("the summary is missing, although it fits:\n%s", text)
+		}
+	}
+}
+
 // TestShortStatusProblems: each problem stands above the summary, with its whole text.
 func TestShortStatusProblems(t *testing.T) {
 	const command = "`kingbus server rejoin db1 --rebuild --password-file FILE`"
