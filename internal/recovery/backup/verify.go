@@ -85,7 +85,8 @@ func (c *creation) explainCorrupt(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w. The files of %s are probably corrupt too. Copy another server. Then rebuild that "+
-		"server, or the table with ALTER TABLE … FORCE", err, c.manifest.Server.Name)
+		"server, or the table with ALTER TABLE … FORCE. Drop its FULLTEXT indexes first: otherwise, MySQL can "+
+		"change a TIMESTAMP at the end of summer time", err, c.manifest.Server.Name)
 }
 
 // verifyUnpacked verifies the pages of an unpacked backup. A test always does that. A restore does it only if the
