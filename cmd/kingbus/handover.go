@@ -22,7 +22,8 @@ The systemd drop-in of docs/restart.md runs this command before each stop.
 The source switches over to the best replica, if failover is auto and not paused. If it
 stays the source, kingbus ends the sessions of its applications, and it refuses writes.
 A server that is about to stop becomes the source only if you name it in a failover. Both
-effects last until the server restarts, or for five minutes.`,
+effects last until the server restarts, or for five minutes. Before an upgrade from 0.6.0
+is finished, writes can resume sooner.`,
 		Example: "  kingbus server handover\n  kingbus server handover db1",
 		Args:    cobra.MaximumNArgs(1),
 	}
