@@ -30,6 +30,9 @@ var (
 	// The variables of other plugins can be passwords, which a plan must not print.
 	restorable  = regexp.MustCompile(`^(innodb|rpl_semi_sync|clone|mysqlx|myisam|temptable)_\w+$`)
 	numberValue = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
+	// The variables of one family limit or override each other. At its start, MySQL applies them in the order in
+	// which they were persisted. SQL does not show that order, so two of a family must stay.
+	family = regexp.MustCompile(`^innodb_(io_capacity|max_dirty_pages_pct|monitor)`)
 )
 
 func readPersisted(ctx context.Context, c mysqlctl.Conn) (found persisted, err error) {
@@ -38,10 +41,17 @@ func readPersisted(ctx context.Context, c mysqlctl.Conn) (found persisted, err e
 		"FROM performance_schema.persisted_variables JOIN information_schema.plugins "+
 		"ON LOCATE(BINARY CONCAT(LOWER(plugin_name), '_'), BINARY variable_name) = 1 "+
 		"WHERE LOWER(plugin_name) NOT IN ('binlog', 'performance_schema') ORDER BY 1")
+	members := map[string]int{}
+	for _, row := range rows {
+		if prefix := family.FindString(row["name"]); prefix != "" {
+			members[prefix]++
+		}
+	}
 	var assignments []string
 	for _, row := range rows {
 		name, value := row["name"], row["value"]
-		if value == "" || !restorable.MatchString(name) { // MySQL shows NULL as an empty string
+		ordered := members[family.FindString(name)] > 1
+		if ordered || value == "" || !restorable.MatchString(name) { // MySQL shows NULL as an empty string
 			found.others = append(found.others, name)
 			continue
 		}

@@ -86,4 +86,17 @@ func TestPersistedVariables(t *testing.T) {
 	if set := value("UNINSTALL PLUGIN clone; " + install + "; " + applied); set != "innodb_io_capacity" {
 		t.Errorf("without the step, MySQL has set %q", set)
 	}
+
+	// The last INSTALL PLUGIN applies the values as a restart does. In a different order, MySQL cuts them.
+	value("UNINSTALL PLUGIN clone; SET PERSIST_ONLY innodb_io_capacity_max = 60000; " +
+		"SET PERSIST_ONLY innodb_io_capacity = 50000; SET PERSIST_ONLY innodb_max_dirty_pages_pct = 98; " +
+		"SET PERSIST_ONLY innodb_max_dirty_pages_pct_lwm = 95; " + stored)
+	if err := p.Steps[0].run(ctx, nil); err != nil {
+		t.Fatal(err)
+	}
+	got := value("UNINSTALL PLUGIN clone; " + install +
+		"; SELECT CONCAT(@@innodb_io_capacity, ' ', ROUND(@@innodb_max_dirty_pages_pct_lwm))")
+	if got != "50000 95" {
+		t.Errorf("the variables that others limit are %s", got)
+	}
 }
