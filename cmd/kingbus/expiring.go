@@ -32,9 +32,9 @@ func (c *client) previewRetention(ctx context.Context, warnings io.Writer, chang
 		fmt.Fprintln(warnings, "warning: preview the retention:", printable(err.Error()))
 		return "it is unknown what the change would remove from the archive" + waits
 	case e.Files+e.Backups == 0:
-		return "the change would remove nothing from the archive now"
+		return "within an hour, the change would remove nothing more from the archive than the present retention"
 	}
-	return "the change would remove " + expiringData(e) + " from the archive" + waits
+	return "within an hour, the change would remove " + expiringData(e) + " from the archive" + waits
 }
 
 func expiringText(e upload.Expiring) string {

@@ -23,7 +23,7 @@ type Archive interface {
 	Verify(ctx context.Context, progress func(done, total uint64)) (inspect.Verified, error)
 	// ConfirmRetention lets the present retention of the archive apply without waiting.
 	ConfirmRetention(ctx context.Context) error
-	// PreviewRetention returns what a confirmed change would remove from the archive now.
+	// PreviewRetention returns what a change would remove from the archive within an hour.
 	PreviewRetention(ctx context.Context, c api.VariablesChange) (upload.Expiring, error)
 }
 

@@ -16,7 +16,7 @@ var (
 		"Change or reset variables on all nodes (SET PERSIST, RESET PERSIST)",
 		takes("a change of variables"))
 	OpPreviewRetention = exchange[VariablesChange, upload.Expiring]("POST /api/v1/variables/preview",
-		"previewRetention", MayLook, "What a confirmed change of variables would remove from the archive now",
+		"previewRetention", MayLook, "What a change of variables would remove from the archive within an hour",
 		takes("a change of variables"), internal)
 	OpListUsers = read[[]User]("GET /api/v1/users", "listUsers", MayLook,
 		"The accounts")

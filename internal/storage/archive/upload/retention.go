@@ -160,17 +160,19 @@ func (l Limits) expiring(plan func(backups.Policy) backups.Plan) *Expiring {
 	return e
 }
 
-// Preview returns what a retention would remove now, beyond the present one. It changes nothing.
+// Preview returns what a retention would remove by the end of its wait, beyond the present one. A plan for now would
+// leave out the backups that were used in the last hour, and their files.
 func (u *Uploader) Preview(r archive.Retention) (Expiring, error) {
 	plan, listed := u.planner()
 	if !listed {
 		return Expiring{}, errors.New("the leader has not listed the archive yet: see `kingbus status`")
 	}
 	st := u.Stream.Status()
-	if e := (Limits{u.retention(), r.In(st.Node.Format), st.Now}).expiring(plan); e != nil {
+	due := st.Now.Add(grace)
+	if e := (Limits{u.retention(), r.In(st.Node.Format), due}).expiring(plan); e != nil {
 		return *e, nil
 	}
-	return Expiring{At: st.Now}, nil
+	return Expiring{At: due}, nil
 }
 
 // With returns a text about the files, together with the backups.

@@ -89,13 +89,13 @@ func TestRetentionOfOneNode(t *testing.T) {
 	})
 }
 
-// TestPreview: a confirmed retention removes the files of its preview. Without a listing, they are unknown.
+// TestPreview: the preview has the files that go by the end of the wait. Without a listing, they are unknown.
 func TestPreview(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		r := newRetaining(t)
 		r.ok(r.listBackups(t.Context()))
 		time.Sleep(time.Minute)
-		for age, want := range map[time.Duration]int{0: 0, time.Hour: 0, time.Second: 2} {
+		for age, want := range map[time.Duration]int{0: 0, 2 * grace: 0, grace: 2, time.Second: 2} {
 			if e, err := r.Preview(archive.Retention{Age: age}); err != nil || e.Files != want {
 				t.Errorf("%s: got %+v and %v, want %d files", age, e, err, want)
 			}
