@@ -32,7 +32,8 @@ func (t *trio) startAgeable(ctx context.Context) error {
 	t.size = 2
 	var servers errgroup.Group
 	servers.Go(func() error {
-		return t.launchReplicated(ctx, "--binlog-row-event-max-size=256", "--max-binlog-size=1G")
+		return t.launchReplicated(ctx, "--binlog-row-event-max-size=256", "--max-binlog-size=1G",
+			"--max-relay-log-size=8M")
 	})
 	return t.protect(ctx, &servers)
 }

@@ -19,12 +19,7 @@ const (
 	mysqlWorkers = "replica_parallel_workers"
 	mariaWorkers = "slave_parallel_threads"
 	tracking     = "binlog_transaction_dependency_tracking"
-	relayLogSize = "max_relay_log_size"
 )
-
-// shortRelayLog is the size of a relay log file. A promotion removes the last two while writes wait, and ext4 needs
-// almost a second for MySQL's default of 1 GiB.
-const shortRelayLog = 8 << 20
 
 // hasDefault reports whether a variable has a value that nobody has chosen, under any of its names.
 func (s *server) hasDefault(name, value string) bool {
@@ -53,11 +48,6 @@ func (p *Plan) planAppliers(s *server) {
 	if s.hasDefault(mysqlWorkers, "4") && !s.reorders() {
 		p.addSQL(s, "apply with "+workers+" workers from the next start of replication, which shortens a failover",
 			s.Set(mysqlWorkers, workers))
-	}
-	size, _ := strconv.Atoi(s.Variables["max_binlog_size"]) // the default for the relay log
-	if s.hasDefault(relayLogSize, "0") && s.On("relay_log_purge") && size > shortRelayLog {
-		p.addSQL(s, "keep the files of the relay log small, because a promotion waits for their removal",
-			s.Set(relayLogSize, strconv.Itoa(shortRelayLog)))
 	}
 	// With WRITESET, a replica that reorders also does that to the commits of one session.
 	if s.hasDefault(tracking, "COMMIT_ORDER") && s.On("transaction_write_set_extraction") && !p.partial &&

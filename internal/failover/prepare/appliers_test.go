@@ -22,10 +22,7 @@ func TestAppliers(t *testing.T) {
 		{mysql, "replica_parallel_workers=2", "", ""},
 		{old, "", mysqlWorkers, "SET PERSIST " + tracking + " = 'WRITESET'"},
 		{old, "replica_preserve_commit_order=OFF", "", ""},
-		{relay, "", "", "SET PERSIST max_relay_log_size = 8388608"},
-		{relay, "", relayLogSize, ""},
-		{relay, "relay_log_purge=OFF", "", ""},
-		{relay, "max_binlog_size=4096", "", ""},
+		{relay, "", "", ""}, // a persisted max_relay_log_size can deadlock the start of a replica
 		{maria, "", "", "STOP SLAVE; SET GLOBAL slave_parallel_threads = 16; START SLAVE"},
 		{maria, "", mariaWorkers, ""},
 		{maria, "gtid_domain_id=2", "", ""},

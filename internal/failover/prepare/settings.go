@@ -24,7 +24,7 @@ var lasting = []string{
 	"server_id", "enforce_gtid_consistency", "gtid_mode", "sync_binlog", "innodb_flush_log_at_trx_commit",
 	"binlog_error_action", "binlog_format", "binlog_row_image", "binlog_row_metadata", "binlog_row_value_options",
 	health.ConnectErrors,
-	mysqlWorkers, mariaWorkers, relayLogSize, // not tracking, with which MySQL 8.4 would not start
+	mysqlWorkers, mariaWorkers, // not tracking, with which MySQL 8.4 would not start
 }
 
 // assignment matches a statement of instance.State.Set.
