@@ -1,4 +1,7 @@
 ---
+- name: Copy the package
+  ansible.builtin.copy: {src: "{{ kb_package }}", dest: /var/cache/kingbus.deb, mode: "0644"}
+
 - name: Wait for a quiet moment
   ansible.builtin.import_tasks: idle.yml
 

@@ -1,9 +1,6 @@
 ---
 - name: Copy the package
-  ansible.builtin.copy:
-    src: "{{ kingbus_package or undef('Set kingbus_package to the .deb of kingbus.') }}"
-    dest: /var/cache/kingbus.deb
-    mode: "0644"
+  ansible.builtin.copy: {src: "{{ kb_package }}", dest: /var/cache/kingbus.deb, mode: "0644"}
 
 - name: Install the package
   ansible.builtin.command: dpkg --install /var/cache/kingbus.deb

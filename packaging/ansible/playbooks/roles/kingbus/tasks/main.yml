@@ -12,6 +12,9 @@
 - name: Ask the cluster
   ansible.builtin.import_tasks: survey.yml
 
+- name: Check the version
+  ansible.builtin.import_tasks: current.yml
+
 - name: Decide what each server needs
   ansible.builtin.include_tasks: plan.yml
   when: kb_is_server

@@ -1,48 +1,31 @@
 ---
 # No block may have `always` here: with it, Ansible 2.14 ignores any_errors_fatal, and downgrades the other machines.
-- name: Copy the package
-  ansible.builtin.copy:
-    src: "{{ kingbus_package or undef('Set kingbus_package to the old .deb of kingbus.') }}"
-    dest: /var/cache/kingbus.deb
-    mode: "0644"
+- name: Require a cluster
+  ansible.builtin.assert:
+    that: kb_status.cluster is defined
+    fail_msg: These machines have no cluster. Check the inventory.
+    quiet: true
 
-- name: Compare it with the installed version
-  ansible.builtin.shell: >-
-    dpkg --compare-versions "$(dpkg-deb --field /var/cache/kingbus.deb Version)" lt "$(dpkg-query -Wf '${Version}' kingbus)"
-  register: kb_older
-  failed_when: kb_older.rc > 1
+- name: Copy the package
+  ansible.builtin.copy: {src: "{{ kb_package }}", dest: /var/cache/kingbus-old.deb, mode: "0644"}
   changed_when: false
+
+- name: Try it with the data format and the settings
+  ansible.builtin.shell: "{{ lookup('ansible.builtin.template', 'older.sh.j2') }}" # noqa: command-instead-of-shell
+  register: kb_old
+  failed_when: false
+  changed_when: false
+
+- name: Refuse a package that cannot run here
+  ansible.builtin.fail:
+    msg: "{{ kb_old.stderr_lines }}"
+  when: kb_old.rc != 0
 
 - name: Require that it is older
   ansible.builtin.assert:
-    that: 0 in ansible_play_hosts | map('extract', hostvars, ['kb_older', 'rc']) | list
+    that: ansible_play_hosts | map('extract', hostvars, ['kb_old', 'stdout']) | map('from_json') | map(attribute='older') is any
     fail_msg: No machine has a newer version than this package. Set kingbus_package to the old .deb of kingbus.
     quiet: true
-
-- name: Read its data format
-  ansible.builtin.shell: >-
-    dpkg-deb --extract /var/cache/kingbus.deb /var/cache/kingbus-old &&
-    /var/cache/kingbus-old/usr/bin/kingbus version --json
-  register: kb_old
-  changed_when: false
-
-- name: Require that it knows the format of the cluster
-  ansible.builtin.assert:
-    that: (kb_old.stdout | from_json).data_format >= kb_status.cluster.format
-    fail_msg: The cluster writes data format {{ kb_status.cluster.format }}, which this package lacks. Keep the new version.
-    quiet: true
-
-- name: Require that it accepts the settings, apart from the notifications
-  ansible.builtin.command: >-
-    {{ kb_run }} -p User=kingbus -p EnvironmentFile=-/etc/kingbus/environment
-    env -u KINGBUS_NOTIFY_URL_FILE -u KINGBUS_HEARTBEAT_URL_FILE
-    /var/cache/kingbus-old/usr/bin/kingbus config check --config /etc/kingbus/kingbus.yaml
-  when: kb_is_node
-  changed_when: false
-
-- name: Remove the binary
-  ansible.builtin.file: {path: /var/cache/kingbus-old, state: absent}
-  changed_when: false
 
 - name: Remove what setup has added for 0.7.0
   when: (kb_old.stdout | from_json).data_format < 9
@@ -54,13 +37,23 @@
         state: absent
       diff: false
 
+    - name: Remove those that a new node has got from the cluster
+      ansible.builtin.lineinfile: {path: /etc/kingbus/kingbus.yaml, regexp: "^(notify|heartbeat)-url-file:", state: absent}
+      diff: false
+
     - name: Let a MariaDB start its replication by itself
       ansible.builtin.lineinfile:
         path: /etc/mysql/mariadb.conf.d/zz-kingbus-start.cnf
         regexp: ^(skip_slave_start|init_slave) =
         state: absent
 
+    # The unit hands over only if its server stops, too.
     - name: Remove the handover
-      ansible.builtin.shell: find /etc/systemd/system -name kingbus-handover.conf -print -delete && systemctl daemon-reload
+      ansible.builtin.shell: |
+        set -e
+        find /etc/systemd/system -name kingbus-handover.conf -print -delete
+        systemctl daemon-reload
+        systemctl stop 'kingbus-handover@*'
+        systemctl reset-failed 'kingbus-handover@*'
       register: kb_removed
       changed_when: kb_removed.stdout | length > 0

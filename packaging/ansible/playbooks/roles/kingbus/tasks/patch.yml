@@ -2,14 +2,13 @@
 - name: Require a cluster
   ansible.builtin.assert:
     that: [kb_source in kb_managed, kb_source in kb_servers, "kingbus_reboot in ['always', 'auto', 'never']"]
-    fail_msg: Run kingbus.cluster.setup first. kingbus_reboot must be always, auto or never.
+    fail_msg: >-
+      Give kingbus_servers the names of `kingbus server list`. If it is empty, run kingbus.cluster.setup first.
+      kingbus_reboot must be always, auto or never.
     quiet: true
 
 - name: Copy the package
-  ansible.builtin.copy:
-    src: "{{ kingbus_package or undef('Set kingbus_package to the .deb of kingbus.') }}"
-    dest: /var/cache/kingbus.deb
-    mode: "0644"
+  ansible.builtin.copy: {src: "{{ kb_package }}", dest: /var/cache/kingbus.deb, mode: "0644"}
 
 - name: Look for upgrades
   ansible.builtin.shell: |

@@ -2,6 +2,9 @@
 - name: Ask the cluster
   ansible.builtin.import_tasks: survey.yml
 
+- name: Check the version
+  ansible.builtin.import_tasks: current.yml
+
 - name: Require a lost machine, and a cluster that works without it
   ansible.builtin.assert:
     that:

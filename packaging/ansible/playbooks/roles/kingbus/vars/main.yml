@@ -4,6 +4,8 @@ kb_nodes: "{{ groups.kingbus_nodes | default([]) }}"
 kb_servers: "{{ groups.kingbus_servers | default([]) }}"
 kb_is_node: "{{ 'kingbus_nodes' in group_names }}"
 kb_is_server: "{{ 'kingbus_servers' in group_names }}"
+# Ansible would look for a relative path in the collection.
+kb_package: "{{ (kingbus_package or undef('Set kingbus_package to the .deb of kingbus.')) | expanduser | realpath }}"
 kb_retries: "{{ kingbus_wait_seconds | int // 3 + 1 }}"
 kb_archive_dir: "{{ kingbus_archive | urlsplit('path') | urldecode if kingbus_archive is match('file:') else '' }}"
 kb_urls: "{{ {'notify': kingbus_notify_url, 'heartbeat': kingbus_heartbeat_url} | dict2items | selectattr('value') }}"

@@ -1,0 +1,14 @@
+---
+# 0.6.0 would not start with the variables that the setup writes.
+- name: Ask for the installed version
+  ansible.builtin.command: kingbus version --json
+  register: kb_version
+  changed_when: false
+
+- name: Require 0.7.0 or later
+  ansible.builtin.assert:
+    that: (kb_version.stdout | from_json).data_format >= 9
+    fail_msg: >-
+      This playbook needs kingbus 0.7.0 or later on each machine. First run kingbus.cluster.patch with the new package.
+      If a machine is lost, follow docs/replace-node.md instead.
+    quiet: true
