@@ -1,11 +1,12 @@
 # For check.sh: what a small team does with docs/ansible.md, while its application writes. To run single steps:
 #
-#	test/site/site.sh in SITE source test/site/life.sh all|STEP…
+#	test/site/site.sh in SITE source test/site/life.sh all|way-back|STEP…
 
 steps=(set_up run_again patch_machines reinstall_package reboot_source stop_all lose_source replace_machine run_again
 	lose_all run_again)
 
 . "$repository/test/site/ledger.sh"
+. "$repository/test/site/upgrade.sh"
 mkdir -p /mnt/operator
 cd /mnt/operator
 
@@ -156,6 +157,7 @@ recover_cluster() {
 }
 
 [ "$1" != all ] || set -- "${steps[@]}"
+[ "$1" != way-back ] || set -- "${upgrade_steps[@]}"
 [ -e $ledger ] || begin
 for step; do
 	say "${step//_/ }"
