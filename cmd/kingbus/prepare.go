@@ -59,8 +59,8 @@ of kingbus, installs plugins, and turns GTIDs on. The cluster then follows the s
 semi-sync, and manages all servers. An empty MySQL gets a copy of the source. At the end,
 the command prints what you have to do yourself, such as lines for the configuration.
 
-The administrator's login must work at all servers, and is not stored. After an error or
-an interruption, run the command again.`,
+The administrator must be able to log in at all servers. The password is not stored.
+After an error or an interruption, run the command again.`,
 		Example: `  kingbus server prepare db1 db2 --user dba
   kingbus server prepare db1 db2 --user dba --password-file dba.pw --yes --confirm-gtids
   kingbus server prepare db1 db2 --user dba --dry-run > prepare.sql`,

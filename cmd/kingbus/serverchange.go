@@ -18,7 +18,7 @@ func serverChangeCommand(p process) *cobra.Command {
 		Long: `Change the priority of a managed server, or how the nodes log in at it. Replication goes on.
 
 The node tries a new password or CA first, and keeps the old one if the login fails. If the
-cluster stores the same login for the link to this server, the link gets the password, too.`,
+cluster stores the same account for the link to this server, the link gets the password, too.`,
 		Example: `  kingbus server change db2 --password-file admin.pw
   kingbus server change backup1 --priority never
   kingbus server change db2 --accept-next-key sha256:…   # before the certificate is renewed`,

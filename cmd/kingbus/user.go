@@ -93,7 +93,7 @@ func newAccountFlags(cmd *cobra.Command) accountFlags {
 		tables: f.StringArray("tables", nil,
 			"limit the binlog to this `LIST`, such as 'shop.*,app.orders'; '*.*' is the whole binlog"),
 		readsUser: f.String("reads-user", "",
-			"`USER` of its own MySQL login for forwarded reads, which --tables needs for them; \"\" is none"),
+			"its own MySQL `USER` for forwarded reads, which --tables needs for them; \"\" is none"),
 		readsPassword: f.String("reads-password-file", "", "`FILE` with the password of --reads-user; default: random"),
 	}
 }

@@ -14,12 +14,12 @@ import (
 func userReadsSQLCommand(p process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reads-sql NAME[@HOST]",
-		Short: "Print the statements that create the MySQL login of an account",
-		Long: `Print the statements that create the MySQL login of an account with --reads-user. They grant
-what the account may read, and contain the password of the login.
+		Short: "Print the statements that create the MySQL user of an account",
+		Long: `Print the statements that create the MySQL user of an account with --reads-user. They grant
+what the account may read, and contain the password of that user.
 
 Run them at the source, and again after the account has got more tables or privileges.
-They revoke nothing: ` + "`kingbus check`" + ` names what the login should lose.`,
+They revoke nothing: ` + "`kingbus check`" + ` names what that user should lose.`,
 		Example: "  kingbus user reads-sql debezium | mysql --host=db1 --user=dba --password",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -37,7 +37,7 @@ They revoke nothing: ` + "`kingbus check`" + ` names what the login should lose.
 	})
 }
 
-// loginAdvice returns what the MySQL login of an account needs after a change, or "".
+// loginAdvice returns what the MySQL user of an account needs after a change, or "".
 func loginAdvice(ctx context.Context, c *client, change api.UserChange, user, host string) string {
 	if change.Tables == nil && change.ReadsUser == nil {
 		return ""
@@ -51,7 +51,7 @@ func loginAdvice(ctx context.Context, c *client, change api.UserChange, user, ho
 			return "Run the output of `kingbus user reads-sql " + name + "` at the source, and then `kingbus check`."
 		case u.Tables == nil:
 		case slices.Contains(u.Privileges, "SELECT"), slices.Contains(u.Privileges, "REFERENCES"):
-			return "To read tables, it needs its own MySQL login: run `kingbus user alter " + name +
+			return "To read tables, it needs its own MySQL user: run `kingbus user alter " + name +
 				" --reads-user USER`."
 		}
 	}

@@ -26,7 +26,7 @@ import (
 
 const withoutNodeHelp = `Without a node, the command reads the binlog from a running server (--server), from files
 (--binlog), or from an archive (--archive). The definitions of tables then come from --server.
-The login is that of the mysql client: the command reads option files such as ~/.my.cnf, and
+The command logs in as the mysql client does: it reads option files such as ~/.my.cnf, and
 --server localhost uses the socket. A file's password is only for that file's user and host.`
 
 // searchFunc runs one search, and calls each with every line of the result.
@@ -66,7 +66,7 @@ func originFlags(cmd *cobra.Command, p process, userHelp string) *binlogOrigin {
 		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
 	flags.StringVar(&o.server.CA, "ssl-ca", "", "file with the CA certificates (PEM) for --server")
 	flags.StringVar(&o.places.File, "defaults-file", "", "without a node: the option `FILE` with the server and "+
-		"the login, instead of the usual ones")
+		"the credentials, instead of the usual ones")
 	flags.StringVar(&o.places.LoginPath, "login-path", "", "without a node: the `NAME` of a login of "+
 		"mysql_config_editor, or of a group in an option file")
 	flags.BoolVar(&o.noDefaults, "no-defaults", false, "read no option files")

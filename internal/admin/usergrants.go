@@ -70,7 +70,7 @@ func (s *Server) readsSQL(ctx context.Context, r *http.Request, _ api.None) (out
 		return out, "", noAccount(user, host)
 	}
 	if a.ReadsLogin.User == "" || s.cfg.Logins == nil {
-		return out, "", NewError(api.CodeConflict, "the account "+a.Name()+" has no MySQL login of its own",
+		return out, "", NewError(api.CodeConflict, "the account "+a.Name()+" has no MySQL user of its own",
 			"run `kingbus user alter "+input.Shell(user+"@"+host)+" --reads-user USER`")
 	}
 	if out.Statements, err = s.cfg.Logins.ReadsSQL(ctx, a); err != nil {

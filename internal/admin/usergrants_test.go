@@ -20,7 +20,7 @@ func TestUserGrants(t *testing.T) {
 		{`{"tables":[]}`, "is empty"},
 		{`{"tables":[""]}`, "is empty"},
 		{`{"tables":["a.*","*.*"]}`, "is not DATABASE"},
-		{`{"reads_password":"p"}`, "needs a user name"},
+		{`{"reads_password":"p"}`, "needs a name"},
 		{`{"privileges":["select"]}`, "USAGE [] /false"},
 		{`{"privileges":["select"],"tables":["a.*"],"reads_user":"r"}`, "SELECT [a.*] r/false"},
 		{`{"tables":["*.*"],"reads_password":"secret","password":"p"}`, "REPLICATION SLAVE, SELECT [] r/false"},

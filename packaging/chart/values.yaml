@@ -97,7 +97,7 @@ backup:
   activeDeadlineSeconds: 82800
   # The secret with the keys archive.key and backup.pw. Each key is a file in /etc/kingbus-backup.
   secret: kingbus-backup
-  # The login for the bucket. It needs no permission to delete.
+  # The credentials for the bucket. They need no permission to delete.
   envFrom: []
   serviceAccountName: ""
   # More flags for `kingbus backup create` and `kingbus backup test`.

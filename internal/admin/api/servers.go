@@ -68,7 +68,7 @@ var (
 		takes("a stage of a rotation"), internal)
 )
 
-// ChangeServer changes the priority of a managed server, or the login at it. Missing fields stay as they are.
+// ChangeServer changes the priority of a managed server, or the account at it. Missing fields stay as they are.
 type ChangeServer struct {
 	// Priority is a number from 1 to 100, or "never". A failover prefers a higher number.
 	Priority *mysqlctl.Priority `json:"priority,omitempty"`

@@ -31,7 +31,7 @@ var (
 	OpCheckGrants = read[GrantsCheck]("GET /api/v1/users/{user}/{host}/check", "checkGrants", MayLook,
 		"Compare the table grants of an account with the tables of the source")
 	OpReadsSQL = exchange[None, ReadsSQL]("POST /api/v1/users/{user}/{host}/reads-sql", "readReadsSQL", MayChange,
-		"The statements that create the MySQL login of an account, with its password")
+		"The statements that create the MySQL user of an account, with its password")
 )
 
 // VariablesChange changes several variables. Either all changes are applied, or none.
@@ -57,7 +57,7 @@ type User struct {
 	OfNode bool `json:"of_node"`
 	// Tables limits REPLICATION SLAVE. Each is DATABASE.* or DATABASE.TABLE.
 	Tables []string `json:"tables,omitempty"`
-	// ReadsUser is the account's own MySQL login for forwarded reads.
+	// ReadsUser is the account's own MySQL user for forwarded reads.
 	ReadsUser string `json:"reads_user,omitempty"`
 	// OldPassword is true while a retained password is valid, too.
 	OldPassword bool `json:"old_password,omitempty"`
@@ -92,9 +92,9 @@ type UserChange struct {
 	Locked     *bool     `json:"locked,omitempty"`
 	// Tables grants REPLICATION SLAVE on exactly these: DATABASE.* or DATABASE.TABLE, or only *.* for all.
 	Tables *[]string `json:"tables,omitempty"`
-	// ReadsUser is the account's own MySQL login for forwarded reads. "" removes it.
+	// ReadsUser is the account's own MySQL user for forwarded reads. "" removes it.
 	ReadsUser *string `json:"reads_user,omitempty"`
-	// ReadsPassword is the password of that login. By default, a new login gets a random one.
+	// ReadsPassword is the password of that user. By default, a new user gets a random one.
 	ReadsPassword string `json:"reads_password,omitempty"`
 	// RetainCurrentPassword keeps the current password valid beside the new one.
 	RetainCurrentPassword bool `json:"retain_current_password,omitempty"`

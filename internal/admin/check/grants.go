@@ -80,7 +80,7 @@ func (f *findings) marks(s Servers) {
 
 func (f *findings) readsLogin(a Grantee) {
 	cdc, name := goals(health.CDC), input.Shell(a.User+"@"+a.Host)
-	login := "the MySQL login " + a.ReadsLogin.User + " of the account " + a.Name()
+	login := "the MySQL user " + a.ReadsLogin.User + " of the account " + a.Name()
 	create := "run the output of `kingbus user reads-sql " + name + "` at the source"
 	switch {
 	case a.Privileges&account.Reads == 0:
@@ -88,13 +88,13 @@ func (f *findings) readsLogin(a Grantee) {
 	case a.ReadsLogin.User == "":
 		f.block(health.Finding{
 			ID: "no_reads_login", Goals: cdc, Command: "kingbus user alter " + name + " --reads-user USER",
-			Text: "the account " + a.Name() + " has table grants, so it needs its own MySQL login to read tables",
+			Text: "the account " + a.Name() + " has table grants, so it needs its own MySQL user to read tables",
 			Next: "USER is a new name. Then " + create,
 		})
 	case a.LoginErr != nil:
 		f.block(health.Finding{
 			ID: "reads_login_fails", Goals: cdc, Unknown: errors.Is(a.LoginErr, context.DeadlineExceeded),
-			Text: login + " fails: " + verdict.Plain(a.LoginErr.Error()), Next: "if the login is missing, " + create,
+			Text: login + " fails: " + verdict.Plain(a.LoginErr.Error()), Next: "if that user is missing, " + create,
 		})
 		return
 	}

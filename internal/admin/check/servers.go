@@ -117,7 +117,7 @@ func (f *findings) source(s Server) {
 	if s.Error != "" {
 		f.block(health.Finding{
 			ID: "not_inspected", Server: s.Name, Goals: health.Goals(), Unknown: true,
-			Text: "its settings cannot be read: " + s.Error, Next: "check the server, the login and the network",
+			Text: "its settings cannot be read: " + s.Error, Next: "check the server, the account and the network",
 		})
 	}
 	f.block(s.Findings.With(health.Claims)...)

@@ -26,7 +26,7 @@ type Bundle struct {
 	Settings map[string]string `json:"settings"`
 	// Files has the content of each common file, by the key of the setting that names it.
 	Files map[string][]byte `json:"files"`
-	// Environment has the variables with the login for the archive's bucket.
+	// Environment has the variables with the credentials for the archive's bucket.
 	Environment map[string]string `json:"environment,omitempty"`
 	// RetainSize is how much binlog the cluster keeps, in bytes. 0 means no limit.
 	RetainSize uint64 `json:"retain_size,omitempty"`

@@ -63,7 +63,7 @@ func Versions() []Version {
 			"state; managed servers that are a MariaDB, or that kingbus only follows"},
 		{6, "`history` in entries of kind 3; `older` in the state"},
 		{7, "`skipped` in a `history`. Every leader knows rewinds, " +
-			"the steering of failovers, and backups"},
+			"the limits of failovers, and backups"},
 		{8, "nothing. Every node knows the settings that are marked with 8, and `rejoin=rebuild`"},
 		{9, "nothing. Every node knows the settings that are marked with 9"},
 	}

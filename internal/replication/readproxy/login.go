@@ -23,7 +23,7 @@ func lacksLogin(a account.Account) error {
 		return nil
 	}
 	return wire.Errorf(wire.ErSpecificAccessDenied, "Access denied; an account with table grants needs its own "+
-		"MySQL login to read tables: run `kingbus user alter %s --reads-user USER`", input.Shell(a.User+"@"+a.Host))
+		"MySQL user to read tables: run `kingbus user alter %s --reads-user USER`", input.Shell(a.User+"@"+a.Host))
 }
 
 // loginOf returns the login of an account at a server. Each connection for a client gets its login here.

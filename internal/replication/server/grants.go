@@ -25,7 +25,7 @@ func granted(a account.Account, st *sql.Grant, p account.Privileges) (account.Ac
 		a.Privileges |= p
 	case p != account.ReplicationSlave && (p != account.All || !st.Revoke):
 		return a, wire.Errorf(errIllegalGrant, "kingbus has only REPLICATION SLAVE for single databases or tables: "+
-			"grant the other privileges ON *.*. The MySQL login of `kingbus user alter --reads-user` limits which "+
+			"grant the other privileges ON *.*. The MySQL user of `kingbus user alter --reads-user` limits which "+
 			"tables an account can read")
 	case !st.Revoke:
 		a.SetTables(a.Tables.With(on))

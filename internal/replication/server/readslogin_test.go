@@ -38,7 +38,7 @@ func (r *readsRig) ownLogin(t *testing.T, root, c *wire.Client) {
 		hidden, "SHOW CREATE TABLE shop.customers", "SHOW DATABASES", "FLUSH TABLES WITH READ LOCK",
 		"SET @a = (" + hidden + " LIMIT 1)",
 	} {
-		gets(c, sql, "its own MySQL login")
+		gets(c, sql, "its own MySQL user")
 	}
 	login(readsUser)
 	gets(c, hidden, "also the reads-user")

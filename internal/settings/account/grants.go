@@ -170,9 +170,9 @@ func (a Account) Check() error {
 		return fmt.Errorf("an account can have %d table grants: grant whole databases", MaxTableGrants)
 	case l == Login{}:
 	case l.User == "" || utf8.RuneCountInString(l.User) > MaxUser || !isText(l.User) || strings.Contains(l.User, "@"):
-		return fmt.Errorf("the login for reads needs a user name of 1 to %d characters, without a host", MaxUser)
+		return fmt.Errorf("the user for reads needs a name of 1 to %d characters, without a host", MaxUser)
 	case l.Password == "" || len(l.Password) > maxPassword:
-		return fmt.Errorf("the login for reads needs a password of 1 to %d bytes", maxPassword)
+		return fmt.Errorf("the user for reads needs a password of 1 to %d bytes", maxPassword)
 	}
 	for _, g := range a.Tables {
 		if err := g.check(); err != nil {

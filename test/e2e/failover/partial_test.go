@@ -12,7 +12,7 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// addTool creates the account cdc with table grants, and its MySQL login with the printed statements.
+// addTool creates the account cdc with table grants, and its MySQL user with the printed statements.
 func addTool(t *testing.T, n *rig.Process, source *mysqltest.Instance, tables string) {
 	t.Helper()
 	secret := rig.PasswordFile(t, t.TempDir())
