@@ -68,13 +68,12 @@ func (p *Plan) addAt(s *server, what string, statements []string, run func(conte
 // addSQL adds a step that runs statements.
 func (p *Plan) addSQL(s *server, what string, statements ...string) {
 	p.addAt(s, what, statements, func(ctx context.Context, _ Operator) error {
-		return p.execWriting(ctx, s, statements)
+		return p.endWriting(ctx, s, statements, p.exec(ctx, s, statements...))
 	})
 }
 
-// execWriting is exec that turns super_read_only on again after a failure, if the statements turn it off.
-func (p *Plan) execWriting(ctx context.Context, s *server, statements []string) error {
-	err := p.exec(ctx, s, statements...)
+// endWriting turns super_read_only on again if statements that turn it off have failed with err.
+func (p *Plan) endWriting(ctx context.Context, s *server, statements []string, err error) error {
 	if err != nil && slices.Contains(statements, instance.AllowWrites) {
 		err = errors.Join(err, p.undo(ctx, s, instance.RefuseWrites))
 	}
@@ -93,14 +92,16 @@ func (p *Plan) on(ctx context.Context, s *server, f func(mysqlctl.Conn) error) e
 
 // exec runs statements in one session.
 func (p *Plan) exec(ctx context.Context, s *server, statements ...string) error {
-	return p.on(ctx, s, func(c mysqlctl.Conn) error {
-		for _, statement := range statements {
-			if _, err := c.Exec(ctx, statement); err != nil {
-				return p.explain(statement, err)
-			}
+	return p.on(ctx, s, func(c mysqlctl.Conn) error { return p.execOn(ctx, c, statements) })
+}
+
+func (p *Plan) execOn(ctx context.Context, c mysqlctl.Conn, statements []string) error {
+	for _, statement := range statements {
+		if _, err := c.Exec(ctx, statement); err != nil {
+			return p.explain(statement, err)
 		}
-		return nil
-	})
+	}
+	return nil
 }
 
 const errPluginInstall = 3883 // "Error installing plugin"

@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 )
 
 // INSTALL PLUGIN sets each persisted variable of any plugin again, and InnoDB is a plugin. For that, MySQL takes
@@ -87,13 +88,31 @@ func (p *Plan) install(ctx context.Context, s *server, statements []string) erro
 		return err
 	}
 	if len(now.reset) == 0 {
-		return p.execWriting(ctx, s, statements)
+		return p.execInstall(ctx, s, statements)
 	}
 	if err := p.exec(ctx, s, now.restore); err != nil { // so nothing is removed that MySQL would not take back
 		return fmt.Errorf("%w. Install the plugin yourself, and repeat the command. %s", err, seeInstalling)
 	}
-	err = p.execWriting(ctx, s, slices.Concat(now.reset, statements))
+	err = p.execInstall(ctx, s, slices.Concat(now.reset, statements))
 	return errors.Join(err, p.undo(ctx, s, now.restore))
+}
+
+// execInstall runs statements, and kills their session after an interrupt. MySQL would otherwise continue an INSTALL
+// PLUGIN that waits for a lock, such as that of a backup, and find the restored variables.
+func (p *Plan) execInstall(ctx context.Context, s *server, statements []string) error {
+	var session map[string]string
+	err := p.on(ctx, s, func(c mysqlctl.Conn) (err error) {
+		if session, err = instance.Row(ctx, c, "SELECT CONNECTION_ID() AS id"); err != nil {
+			return err
+		}
+		return p.execOn(ctx, c, statements)
+	})
+	if err != nil && ctx.Err() != nil && session != nil {
+		if failed := p.undo(ctx, s, "KILL "+session["id"]); !wire.IsCode(failed, wire.ErNoSuchThread) {
+			err = errors.Join(err, failed)
+		}
+	}
+	return p.endWriting(ctx, s, statements, err)
 }
 
 const seeInstalling = `See docs/limits/failover.md, "Installing a plugin"`

@@ -1,6 +1,7 @@
 package prepare
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -98,5 +99,43 @@ func TestPersistedVariables(t *testing.T) {
 		"; SELECT CONCAT(@@innodb_io_capacity, ' ', ROUND(@@innodb_max_dirty_pages_pct_lwm))")
 	if got != "50000 95" {
 		t.Errorf("the variables that others limit are %s", got)
+	}
+}
+
+// TestInterruptedInstall: MySQL continues an INSTALL PLUGIN that waits for a lock, also without its client. It would
+// then run with the restored variables.
+func TestInterruptedInstall(t *testing.T) {
+	ctx, inst := t.Context(), mysqltest.Start(t, mysqltest.Options{Own: true, Persist: true})
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	must(nil, inst.CreateUser(ctx, mysqltest.User{Name: "dba", Password: "secret", Grants: "ALL"}))
+	backup, err := inst.Session(ctx)
+	must(nil, err)
+	defer func() { _ = backup.Close() }()
+	must(nil, backup.Exec(ctx, "SET PERSIST_ONLY innodb_io_capacity = 321; LOCK INSTANCE FOR BACKUP"))
+	p := pair()
+	s := p.source()
+	p.opts.Dial = mysqlctl.Dial
+	s.Server = mysqlctl.Server{Host: "127.0.0.1", Port: uint16(inst.Port), User: "dba", Password: "secret"}
+
+	step, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	ended := make(chan error, 1)
+	go func() { ended <- p.install(step, s, []string{"INSTALL PLUGIN clone SONAME 'mysql_clone.so'"}) }()
+	const waiting = "SELECT id FROM information_schema.processlist WHERE state = 'Waiting for backup lock'"
+	must(inst.Await(ctx, waiting, func(rows [][]string) bool { return len(rows) == 1 }))
+	interrupt()
+	if err := <-ended; err == nil {
+		t.Fatal("the step has succeeded")
+	}
+	must(nil, backup.Exec(ctx, "UNLOCK INSTANCE; LOCK INSTANCE FOR BACKUP")) // waits for a queued statement
+	got, err := inst.QueryValue(ctx, "SELECT CONCAT(variable_value, IF(@@innodb_io_capacity = 321, ', applied', '')) "+
+		"FROM performance_schema.persisted_variables WHERE variable_name = 'innodb_io_capacity'")
+	if err != nil || got != "321" {
+		t.Errorf("the persisted value is %q, with the error %v", got, err)
 	}
 }
