@@ -72,8 +72,9 @@ func (p *Plan) addInstall(s *server, what string, statements []string) {
 		p.addSQL(s, what, statements...)
 		return
 	}
+	restore := []string{s.persisted.restore}
 	p.addAt(s, what+". Meanwhile, remove the persisted variables that could deadlock the server",
-		slices.Concat(s.persisted.reset, statements, []string{s.persisted.restore}),
+		slices.Concat(restore, s.persisted.reset, statements, restore),
 		func(ctx context.Context, _ Operator) error { return p.install(ctx, s, statements) })
 }
 

@@ -100,6 +100,17 @@ func TestPersistedVariables(t *testing.T) {
 	if got != "50000 95" {
 		t.Errorf("the variables that others limit are %s", got)
 	}
+
+	// MySQL refuses a number for a text. The step and its statements must fail before they remove anything.
+	want = value("UNINSTALL PLUGIN clone; SET PERSIST_ONLY innodb_buffer_pool_filename = '123'; " + stored)
+	if err := p.on(ctx, s, func(c mysqlctl.Conn) error { return s.lookAtPlugins(ctx, c) }); err != nil {
+		t.Fatal(err)
+	}
+	p.addInstall(s, "install", []string{install})
+	run, byHand := p.Steps[1].run(ctx, nil), p.exec(ctx, s, p.Steps[1].SQL...)
+	if got := value(stored); run == nil || byHand == nil || got != want {
+		t.Errorf("after the errors %v and %v, MySQL has persisted %s; want %s", run, byHand, got, want)
+	}
 }
 
 // TestInterruptedInstall: MySQL continues an INSTALL PLUGIN that waits for a lock, also without its client. It would
