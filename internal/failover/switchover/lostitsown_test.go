@@ -48,6 +48,7 @@ func TestRejoinLostItsOwn(t *testing.T) {
 	}
 	for _, tc := range []struct{ has, want string }{
 		{before, "lost transactions of its own"},
+		{before, "crash with init_rpl_role"},
 		{all, "it is set up as a replica"}, // the fake node sends no binlog
 	} {
 		lose := "SET SESSION TRANSACTION READ WRITE; RESET MASTER; SET GLOBAL gtid_binlog_state = '" + tc.has + "'"
