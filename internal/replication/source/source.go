@@ -372,8 +372,8 @@ func (p *Puller) follow(ctx context.Context) error {
 			renewed, failures = p.cfg.Now(), 0
 			// The source was followed until just now, so its list of files is not needed. The
 			// source might not return it: commits may wait for this connection, and the list for
-			// the commits (see errLocked).
-			p.locked = true
+			// the commits (see errLocked). After a failed dump, only the list tells a reset from a tear.
+			p.locked = !errors.Is(err, errUnreadable)
 			continue
 		}
 		lost := errors.Is(err, stream.ErrLinkLost)

@@ -27,6 +27,9 @@ func unreadable(err error) bool {
 	return wire.IsCode(err, wire.ErSourceFatalReadingBinlog) || errors.Is(err, binlog.ErrMalformed)
 }
 
+// errUnreadable renews a connection whose dump has failed. A reset of the source also causes that.
+var errUnreadable = fmt.Errorf("%w, because the source's binlog is unreadable", errRenewed)
+
 // suspectTorn asks for a new connection if a dump of MariaDB has failed in a file that may have ended. It does so
 // once for each position. Otherwise, it returns err.
 func (r *receiver) suspectTorn(f *facts, err error) error {
@@ -39,7 +42,7 @@ func (r *receiver) suspectTorn(f *facts, err error) error {
 	if at == known {
 		return err
 	}
-	return fmt.Errorf("%w, because the source's binlog is unreadable after %s", errRenewed, at)
+	return fmt.Errorf("%w after %s", errUnreadable, at)
 }
 
 // skipTorn moves a plan from such a position to the next file. The server must have begun that file at its start,

@@ -125,3 +125,36 @@ func TestRealTornBeforeCheckpoint(t *testing.T) {
 		})
 	}
 }
+
+// TestResetLooksTorn: a dump also fails at RESET MASTER. The next connection must not take the new files for the old
+// ones, although they have the same GTIDs.
+func TestResetLooksTorn(t *testing.T) { inBubble(t, testResetLooksTorn) }
+
+func testResetLooksTorn(t *testing.T) {
+	st := openStream(t)
+	files, state := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, "0-1-1")
+	followMaria(t, st, newFakeMaria(t, 1, state, files...), state)
+	files, state = mariaFiles("binlog", 2, 1700001000, binlog.ChecksumCRC32, "0-1-1 0-2-2")
+	followMaria(t, st, newFakeMaria(t, 2, state, files...), state)
+
+	files, state = mariaFiles("binlog", 2, 1700001000, binlog.ChecksumCRC32, "0-1-1 0-2-2 |")
+	f := newFakeMaria(t, 2, state, files...)
+	files, state = mariaFiles("binlog", 2, 1700002000, binlog.ChecksumCRC32, "0-1-1 | 0-2-2 | 0-2-3")
+	f.edit = func(n int, payloads [][]byte) ([][]byte, bool) {
+		if n > 0 {
+			return payloads, false
+		}
+		f.change(func() {
+			f.files = files
+			f.answers["SELECT @@GLOBAL.gtid_binlog_state"] = state.String()
+			f.answers["SELECT @@GLOBAL.gtid_binlog_pos"] = state.Position().String()
+		})
+		const error1236 = "\xff\xd4\x04#HY000could not find next log"
+		return append(payloads[:2], []byte(error1236)), true // after the ROTATE and the format description
+	}
+	p, _ := start(t, f.reading(st))
+	_ = awaitProblem(t, p, KindReset)
+	if got := checkMaria(t, st); got != "0-1-1 0-2-2" {
+		t.Errorf("the stream has %s", got)
+	}
+}
