@@ -217,7 +217,9 @@ func (s *sequence) hasLast(set gtid.Set) bool {
 	for _, e := range slices.Backward(s.ledger) {
 		if !e.imported && !s.stored[e.id] && (e.gtid != "" || !s.missed[e.id]) {
 			g, err := gtid.ParseAnyGTID(e.gtid)
-			return err == nil && set.Contains(g)
+			// The set also has the GTIDs of a deleted domain. Without a step, the source leaves nothing out.
+			old := s.inErased(e) && s.pending == pending{}
+			return err == nil && set.Contains(g) && !old
 		}
 	}
 	return true
