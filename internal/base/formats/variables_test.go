@@ -29,8 +29,9 @@ func TestVariables(t *testing.T) {
 			"kingbus_failover_stalled", "kingbus_inject_empty", "kingbus_loopback_clients",
 			"kingbus_hidden_statement_tables",
 		},
+		10: {"kingbus_source_syncs"},
 	}
-	const lastReleased = 9
+	const lastReleased = 10
 	for format, names := range released {
 		for _, name := range names {
 			same := func(v formats.Variable) bool { return v.Name == name && v.Since == format && v.IgnoredBy == "" }
