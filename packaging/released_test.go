@@ -58,6 +58,7 @@ func chartReleased(t *testing.T, helm string) {
 	for commit, env := range map[string]string{
 		"7d8d7cd1": "OTHER", "6adc258d": "KINGBUS_MYSQL_ADVERTISE", "eb06ca6f": "KINGBUS_MYSQL_ADVERTISE",
 		"37f32b75": "KINGBUS_MYSQL_ADVERTISE", "f938cb41": "KINGBUS_MYSQL_ADVERTISE",
+		"58629754": "KINGBUS_MYSQL_ADVERTISE",
 	} {
 		chart := chartWith(t, "testdata/values-"+commit+".yaml")
 		known := contentOf(t, "../cmd/kingbus/testdata/surface/"+commit+".txt")
@@ -68,7 +69,10 @@ func chartReleased(t *testing.T, helm string) {
 				"storage.retainHalf=true,settings.archive=s3://b,backup.enabled=true,backup.image=i," +
 				"backup.from={db1},primary.enabled=true,spreadZones=true",
 		} {
-			const kept = ",resources.requests.cpu=100m" // the default up to 0.7.0
+			kept := ",resources.requests.cpu=100m" // the default up to 0.7.0
+			if commit == "58629754" {
+				kept = ""
+			}
 			want, err := renderIn(t, helm, existing, current, "--is-upgrade", "--set", set+kept)
 			if err != nil {
 				t.Fatalf("%v\n%s", err, want)

@@ -11,6 +11,7 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/child"
@@ -22,13 +23,13 @@ import (
 // and settings. expected.txt in each has what 7d8d7cd1 itself reads there.
 func TestFormat5(t *testing.T) {
 	t.Parallel()
-	openStored(t, "format5", "mysql-archive", "mariadb-source")
+	openStored(t, 5, "mysql-archive", "mariadb-source")
 }
 
 // TestFormat6 is the same for 6adc258d, with histories and an import.
 func TestFormat6(t *testing.T) {
 	t.Parallel()
-	openStored(t, "format6", "mysql-history", "mysql-import", "mariadb-history")
+	openStored(t, 6, "mysql-history", "mysql-import", "mariadb-history")
 }
 
 // TestFormat7 is the same for eb06ca6f, with managed servers, a rewind and a backup. The node logs in at the
@@ -36,7 +37,7 @@ func TestFormat6(t *testing.T) {
 func TestFormat7(t *testing.T) {
 	t.Parallel()
 	if need.OwnNetwork(t) {
-		openStored(t, "format7", "mysql-rewind", "mariadb-backup")
+		openStored(t, 7, "mysql-rewind", "mariadb-backup")
 	}
 }
 
@@ -44,7 +45,7 @@ func TestFormat7(t *testing.T) {
 func TestFormat8(t *testing.T) {
 	t.Parallel()
 	if need.OwnNetwork(t) {
-		openStored(t, "format8", "mysql-grants", "mariadb-keys")
+		openStored(t, 8, "mysql-grants", "mariadb-keys")
 	}
 }
 
@@ -52,12 +53,20 @@ func TestFormat8(t *testing.T) {
 func TestFormat9(t *testing.T) {
 	t.Parallel()
 	if need.OwnNetwork(t) {
-		openStored(t, "format9", "mysql-upgraded", "mariadb-new")
+		openStored(t, 9, "mysql-upgraded", "mariadb-new")
+	}
+}
+
+// TestFormat10 is the same for 58629754, with events that name their servers, and a failed backup.
+func TestFormat10(t *testing.T) {
+	t.Parallel()
+	if need.OwnNetwork(t) {
+		openStored(t, 10, "mysql-upgraded", "mariadb-new")
 	}
 }
 
 // openStored checks the stored directories of a format. The fast tier opens only the first one.
-func openStored(t *testing.T, format string, names ...string) {
+func openStored(t *testing.T, format int, names ...string) {
 	t.Helper()
 	for i, name := range names {
 		t.Run(name, func(t *testing.T) {
@@ -66,20 +75,20 @@ func openStored(t *testing.T, format string, names ...string) {
 			}
 			t.Parallel()
 			dir := t.TempDir()
-			packed := filepath.Join("..", "..", "internal", "storage", "stream", "testdata", format, name+".tar.zst")
+			packed := fmt.Sprintf("../../internal/storage/stream/testdata/format%d/%s.tar.zst", format, name)
 			if err := child.Unpack(packed, dir); err != nil {
 				t.Fatal(err)
 			}
 			dir = filepath.Join(dir, name)
 			data, args := filepath.Join(dir, "data"), []string{"--node-name", "n1"}
 			inspect, token := []string{"inspect", data}, ""
-			if format >= "format8" {
+			if format >= 8 {
 				key := "--data-key-file=" + filepath.Join(dir, "data.key")
 				inspect, args = append(inspect, key), append(args, key)
 				token = filepath.Join(data, "keys", keys.LocalTokenFile)
 			}
 			printed(t, os.Args[0], nil, inspect...) // it fails if a checksum is wrong
-			if strings.HasPrefix(name, "mysql") || format >= "format7" {
+			if strings.HasPrefix(name, "mysql") || format >= 7 {
 				archive := []string{
 					"--archive", "file://" + filepath.Join(dir, "archive"),
 					"--archive-identity-file", filepath.Join(dir, "archive.key"),
@@ -221,10 +230,14 @@ func (s surface) addStoredSettings(d *daemon) {
 		s.add("slot %s user=%s server_id=%s from=%s max_bytes=%d max_seconds=%d",
 			slot.Name, slot.User, id, slot.File, slot.MaxBytes, slot.MaxSeconds)
 	}
-	var events []struct{ Time, Kind string }
+	var events []struct {
+		Time, Kind string
+		Servers    []string
+	}
 	d.readJSON("events --limit 1000", &events)
 	for _, e := range events {
 		s.add("event %s %s", e.Time, e.Kind)
+		s.add("event servers %s %s %s", e.Time, e.Kind, strings.Join(e.Servers, " "))
 	}
 	var variables []struct{ Name, Value string }
 	d.readJSON("config show", &variables)
@@ -295,11 +308,12 @@ func (s surface) addStoredTokens(d *daemon) {
 }
 
 // checkStoredTokens checks that a named token still works, and that those which were ended do not.
-func (d *daemon) checkStoredTokens(dir, format string) {
+func (d *daemon) checkStoredTokens(dir string, format int) {
 	d.t.Helper()
-	tokens := map[string]map[string]bool{
-		"format8": {"monitor.token": true, "revoked.token": false, "data/keys/" + keys.TokenFile: false},
-		"format9": {"ops.token": true, "data/keys/" + keys.TokenFile: false},
+	tokens := map[int]map[string]bool{
+		8:  {"monitor.token": true, "revoked.token": false, "data/keys/" + keys.TokenFile: false},
+		9:  {"ops.token": true, "data/keys/" + keys.TokenFile: false},
+		10: {"ops.token": true, "data/keys/" + keys.TokenFile: false},
 	}
 	for file, valid := range tokens[format] {
 		token := strings.TrimSpace(string(read(d.t, filepath.Join(dir, file))))
@@ -323,7 +337,8 @@ func newestState(t testing.TB, dir string) string {
 	return states[len(states)-1]
 }
 
-// addStoredState adds the settings that a node has copied into a state of the archive, and the archive's minimum.
+// addStoredState adds the settings that a node has copied into a state of the archive, the archive's minimum,
+// and its records of failed backups.
 func (s surface) addStoredState(path string) error {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -341,8 +356,15 @@ func (s surface) addStoredState(path string) error {
 		}
 		s.add("archived %s %s", key, spaced.Replace(string(sorted)))
 	}
-	if _, err := os.Stat(filepath.Join(path, "..", "..", "cluster", "2000000009.json")); err == nil {
-		s.add("minimum 9")
+	root := filepath.Join(path, "..", "..")
+	for format := range formats.Newest + 1 {
+		if _, err := os.Stat(fmt.Sprintf("%s/cluster/20000000%02d.json", root, format)); err == nil {
+			s.add("minimum %d", format)
+		}
 	}
-	return nil
+	failed, err := filepath.Glob(root + "/backups/failed/*")
+	for _, name := range failed {
+		s.add("failed backup %s", filepath.Base(name))
+	}
+	return err
 }

@@ -53,7 +53,9 @@ func TestSurface(t *testing.T) {
 	for _, line := range surfaceLines(t, "changed.txt") {
 		changed[line] = false
 	}
-	for _, release := range []string{"00c2ead", "8913496", "7d8d7cd1", "6adc258d", "eb06ca6f", "37f32b75", "f938cb41"} {
+	for _, release := range []string{
+		"00c2ead", "8913496", "7d8d7cd1", "6adc258d", "eb06ca6f", "37f32b75", "f938cb41", "58629754",
+	} {
 		lines := surfaceLines(t, release+".txt")
 		if len(lines) < 1000 {
 			t.Errorf("%s: only %d lines", release, len(lines))

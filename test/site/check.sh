@@ -2,9 +2,9 @@
 # Runs the life of a small site with bin/kingbus and the Ansible collection: `make machines-check`. It prints
 # the commands, pauses and notifications of each step, and judges no duration.
 #
-#	test/site/check.sh [distribution|mariadb|mysql|interrupted|replica|upgrade-mariadb[-0.7.0]|upgrade-mysql[-0.7.0]]…
+#	test/site/check.sh [distribution|mariadb|mysql|interrupted|replica|upgrade-mariadb[-VERSION]|upgrade-mysql[-VERSION]]…
 #
-# The first three are the default. An upgrade starts from 0.6.0, unless it names 0.7.0.
+# The first three are the default. An upgrade starts from 0.6.0, unless it names 0.7.0 or 0.8.0.
 # With KEEP=1, a failed site stays up for site.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -18,7 +18,7 @@ packaging/package.sh deb "$version" "$(go env GOARCH)" "$work/kingbus.deb" >/dev
 
 # build_old RELEASE makes the package of an old release in $old, with its own binary, units and scripts.
 build_old() {
-	local -A commits=([0.6.0]=37f32b75 [0.7.0]=f938cb41)
+	local -A commits=([0.6.0]=37f32b75 [0.7.0]=f938cb41 [0.8.0]=58629754)
 	old=$work/$1
 	[ ! -e "$old" ] || return 0
 	mkdir -p "$old/kept"

@@ -1,5 +1,5 @@
-# For life.sh: a site of 0.6.0 or 0.7.0 tries this version, goes back, and then upgrades for good. check.sh provides the
-# old package as /packages/old.deb, its manual as /packages/docs, and the collection of 0.7.0 as /packages/collection.
+# For life.sh: a site of 0.6.0 or later tries this version, goes back, and then upgrades for good. check.sh provides the
+# old package as /packages/old.deb, its manual as /packages/docs, and its collection, if any, as /packages/collection.
 # shellcheck disable=SC2034,SC2154 # site.sh and life.sh share their variables
 
 upgrade_steps=(set_up_old upgrade adopt crash_source lose_source replace_machine refuse_settings downgrade use_old
@@ -7,10 +7,11 @@ upgrade_steps=(set_up_old upgrade adopt crash_source lose_source replace_machine
 nodes=(db1 r1 k3) old_format=8
 if [ -d "$packages/collection" ]; then
 	old_format=9
+	if dpkg --compare-versions "$(dpkg-deb --field "$packages/old.deb" Version)" ge 0.8.0; then old_format=10; fi
 	upgrade_steps=(set_up_with_old_collection adopt upgrade adopt run_again downgrade use_old upgrade finish refuse_downgrade)
 fi
 
-# That playbook leaves the replica with other settings than the source, which must not fail later runs.
+# The playbook of 0.7.0 leaves the replica with other settings than the source, which must not fail later runs.
 set_up_with_old_collection() {
 	sql db1 'REVOKE ALL ON *.* FROM shop; GRANT ALL ON shop.* TO shop' # it would hang behind these commits
 	put db1 /etc/mysql/conf.d/shop.cnf <<<$'[mysqld]\ndefault_time_zone = +01:00'
@@ -181,8 +182,8 @@ use_old() {
 
 finish() {
 	play finish
-	runs kingbus.deb 10
+	runs kingbus.deb 11
 	lacks HOLD_DATA_FORMAT cat /mnt/{db1,r1,k3}/etc/kingbus/environment
 }
 
-refuse_downgrade() { refused 'writes data format 10' downgrade -e kingbus_package=old.deb; }
+refuse_downgrade() { refused 'writes data format 11' downgrade -e kingbus_package=old.deb; }

@@ -48,7 +48,8 @@ const (
 	goldenSeventh = "testdata/folder-v7"
 	goldenEighth  = "testdata/folder-v8"
 	goldenNinth   = "testdata/folder-v9"
-	goldenGroup   = "testdata/folder-v10" // written by -update
+	goldenTenth   = "testdata/folder-v10"
+	goldenGroup   = "testdata/folder-v11" // written by -update
 )
 
 // fillGolden creates the content of the golden folders: two files, an aborted transaction, a large
@@ -130,7 +131,8 @@ func TestGoldenGroup(t *testing.T) {
 	bubble.Run(t, "format=7", func(t *testing.T) { testGoldenGroup(t, goldenSeventh, 7) })
 	bubble.Run(t, "format=8", func(t *testing.T) { testGoldenGroup(t, goldenEighth, 8) })
 	bubble.Run(t, "format=9", func(t *testing.T) { testGoldenGroup(t, goldenNinth, 9) })
-	bubble.Run(t, "format=10", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 10) })
+	bubble.Run(t, "format=10", func(t *testing.T) { testGoldenGroup(t, goldenTenth, 10) })
+	bubble.Run(t, "format=11", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 11) })
 }
 
 func testGoldenGroup(t *testing.T, folder string, format uint16) {

@@ -14,7 +14,7 @@ import (
 )
 
 // TestReleasedBackups restores the backups of earlier releases. That of 0.5.0 needs the binlog of a later
-// failover, that of 0.6.0 has an encrypted table, and that of 0.7.0 an imported one.
+// failover, that of 0.6.0 has an encrypted table, and those of 0.7.0 and 0.8.0 an imported one.
 func TestReleasedBackups(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -26,6 +26,9 @@ func TestReleasedBackups(t *testing.T) {
 	})
 	t.Run("0.7.0", func(t *testing.T) {
 		restoreReleased(t, "format9/mariadb-new", "20270103T135926Z-m4vnym", false, "cards")
+	})
+	t.Run("0.8.0", func(t *testing.T) {
+		restoreReleased(t, "format10/mariadb-new", "20270104T124724Z-ay2tri", false, "cards")
 	})
 }
 

@@ -137,7 +137,7 @@ func (s *heldSite) upgradeWithHold() {
 		out, _ := n.Run("config", "set", "inject-empty=true")
 		rig.Wants(s.T, out, "needs data format 9", "kingbus upgrade finish")
 	} else if out := n.Insist("status"); strings.Contains(out, "first remove") {
-		s.T.Errorf("0.7.0 starts with these settings, but the status says:\n%s", out)
+		s.T.Errorf("the old release starts with these settings, but the status says:\n%s", out)
 	}
 	n.Insist("config", "set", "primary-networks=127.0.0.0/8")
 	s.step("the upgrade")

@@ -30,6 +30,7 @@ var releases = []release{
 	{"0.5.0", "eb06ca6f", 7},
 	{"0.6.0", "37f32b75", 8},
 	{"0.7.0", "f938cb41", 9},
+	{"0.8.0", "58629754", 10},
 }
 
 // TestUpgrade upgrades clusters of earlier releases, one node after the other, while clients write. After
