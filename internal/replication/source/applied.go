@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
@@ -19,6 +20,19 @@ import (
 
 // appliedVariable is the note with the source's gtid_slave_pos at the start of the last link.
 const appliedVariable = stream.NotePrefix + "gtid_slave_pos"
+
+// keepApplied keeps the note as it is if a link would continue in a file that has only the name of the stream's file.
+// That link is going to fail, and the old note is then the only evidence that the server was restored.
+func (s *session) keepApplied(ctx context.Context, f *facts, here standing, p plan) {
+	before, noted := here.source.Variables[appliedVariable]
+	if !noted || before == f.variables[appliedVariable] || p.at != here.at || p.at.Pos <= binlog.MagicSize {
+		return
+	}
+	// If the file is unreadable, the new value is safer: it makes kingbus ask, where an outdated one could mislead it.
+	if same, err := hasRead(ctx, s.cfg, f, p.at.File); err == nil && !same {
+		f.variables[appliedVariable] = before
+	}
+}
 
 // forgetApplied is the next step after a reset. It would not be enough to ignore the variable here, because
 // backups and rejoins read it, too. gtid_strict_mode refuses an empty value once the server has written.

@@ -143,3 +143,23 @@ func TestResetBeforeNewDomain(t *testing.T) {
 		})
 	}
 }
+
+// TestRestoredUnderSameName: the first file of a restored server has the name of the file that kingbus reads, and the
+// stream's position. So a link begins there, and fails. It must not erase the evidence of the restore.
+func TestRestoredUnderSameName(t *testing.T) { inBubble(t, testRestoredUnderSameName) }
+
+func testRestoredUnderSameName(t *testing.T) {
+	st := openStream(t)
+	files, state := mariaFiles("binlog", 1, 1700000000, binlog.ChecksumCRC32, "0-1-1 0-1-2 0-1-3")
+	followMaria(t, st, newFakeMaria(t, 1, state, files...), state)
+
+	files, state = mariaFiles("binlog", 1, 1700001000, binlog.ChecksumCRC32, "1-1-1 1-1-2 1-1-3")
+	restored := newFakeMaria(t, 1, state, files...)
+	restored.answers["SELECT @@GLOBAL.gtid_slave_pos"] = "0-1-2"
+	p, _ := start(t, restored.reading(st))
+	_ = awaitProblem(t, p, KindBehind)
+	next, err := p.Compare(t.Context(), follow.Start{}, mariaState(""))
+	if got := next.Applied.Obstacle(false); err != nil || got != "" || next.Applied.Unlogged.String() != "0-1-2" {
+		t.Errorf("got %q, %v for %+v", got, err, next.Applied)
+	}
+}

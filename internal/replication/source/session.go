@@ -95,6 +95,7 @@ func (s *session) run(ctx context.Context) (err error) {
 		return err
 	}
 	f.noteIdle(here)
+	s.keepApplied(ctx, f, here, pl)
 	src := sourceOf(s.cfg, f, f.linkID(here, pl))
 	link, err := s.cfg.Stream.StartLink(ctx, src)
 	if err != nil {

@@ -146,10 +146,7 @@ func (s *sequence) loadBackup(n int) {
 	nextSecond()
 	last, before := s.ledger[len(s.ledger)-1], s.source.sql("SELECT @@gtid_slave_pos")
 	s.restoredTo = last.gtid
-	// If the new binlog has the name of the file that kingbus reads, kingbus begins a link there, and notes the new
-	// gtid_slave_pos. It then sees that the file is another one, but has forgotten the old value, and must ask.
-	sameName := strings.HasSuffix(s.source.end().File, ".000001")
-	s.evident = s.source.writes(last) && !slices.Contains(strings.Split(before, ","), last.gtid) && !sameName
+	s.evident = s.source.writes(last) && !slices.Contains(strings.Split(before, ","), last.gtid)
 	s.source.sql("RESET MASTER; SET GLOBAL gtid_slave_pos = '%s'", last.gtid)
 }
 
