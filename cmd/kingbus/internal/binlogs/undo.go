@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/recovery/undo"
+	"kingbus/internal/recovery/undo/cascade"
 )
 
 const undoHelp = `Write an SQL script that reverses a wrong DELETE, UPDATE or INSERT (flashback). kingbus takes
@@ -140,7 +141,7 @@ type Undone struct {
 	File string `json:"file,omitempty"`
 	Size int64  `json:"size,omitempty"`
 	// Cascades is missing unless --restore-cascades has needed a backup.
-	Cascades *cascadedRows `json:"cascades,omitempty"`
+	Cascades *cascade.Found `json:"cascades,omitempty"`
 }
 
 var errRowsChanged = errors.New("rows were changed later")

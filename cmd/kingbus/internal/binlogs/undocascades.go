@@ -14,16 +14,11 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/backup"
-	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/undo"
 	"kingbus/internal/recovery/undo/cascade"
-	"kingbus/internal/recovery/undo/local"
-	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/scan"
-	"kingbus/internal/storage/stream"
 )
 
 const restoreCascadesHelp = `Before MySQL 9.6, and with MariaDB, the binlog lacks the child rows that a foreign key has
@@ -40,23 +35,11 @@ type cascadeUndo struct {
 	origin  *binlogOrigin
 	backups backupRestore
 	wanted  bool
-	// definitions has those of the source. They are read once, so that the archive can catch up with them.
-	definitions map[scan.Name]*schema.Table
-	found       *cascadedRows
-}
-
-// cascadedRows says what --restore-cascades has added to a script.
-type cascadedRows struct {
-	Backup string `json:"backup"`
-	// Rows counts the row changes that the binlog lacks. The plan's tables include those that the script undoes.
-	Rows uint64 `json:"rows"`
+	found   *cascade.Found
 }
 
 func cascadeFlags(cmd *cobra.Command, out cli.Printer, origin *binlogOrigin) *cascadeUndo {
-	u := &cascadeUndo{
-		origin: origin, backups: backupRestore{out: out, archive: &archiveRestore{}},
-		definitions: map[scan.Name]*schema.Table{},
-	}
+	u := &cascadeUndo{origin: origin, backups: backupRestore{out: out, archive: &archiveRestore{}}}
 	flags := cmd.Flags()
 	flags.BoolVar(&u.wanted, "restore-cascades", false, "also bring back the child rows that foreign keys have "+
 		"deleted or set to NULL, from a backup in the archive")
@@ -90,223 +73,64 @@ func (u *cascadeUndo) undo(ctx context.Context, req undo.Request, w, stderr io.W
 		fmt.Fprintln(u.origin.p.Warnings(), "warning: the new tables get only the rows of the binlog, and not "+
 			"those of cascades. `kingbus restore table` copies the old child tables")
 	}
+	shown := cli.NewProgress(stderr, "")
+	defer shown.End()
 	if !u.wanted || req.NewTable {
 		plan, err = u.binlogReader.undo(ctx, req, w, stderr)
-		if refusal := (*api.Error)(nil); errors.As(err, &refusal) && refusal.CascadedIn != "" {
-			u.offer(ctx, req, &refusal.Failure)
+		if f := (*api.Error)(nil); errors.As(err, &f) && f.CascadedIn != "" {
+			plain := cascade.Advice{Next: f.Next, Flags: f.Flags}
+			advice := u.withBackup(req, shown).Advise(ctx, req, f.CascadedIn, plain, u.obstacle(req))
+			u.backups.endProgress()
+			f.Next, f.Flags = advice.Next, advice.Flags
 		}
 		return plan, err
 	}
-	plan, err = u.restore(ctx, req, w, stderr)
+	with, receive := u.withBackup(req, shown), receiver(w, shown, &plan)
+	defer u.backups.endProgress()
+	u.found, err = with.Run(ctx, req, func(l undo.Line) error {
+		u.backups.endProgress()
+		return receive(l)
+	})
 	return plan, localFailure(ctx, err)
 }
 
-// restore writes a script with the rows of the cascades.
-func (u *cascadeUndo) restore(ctx context.Context, req undo.Request, w, stderr io.Writer) (plan undo.Plan, err error) {
-	shown := cli.NewProgress(stderr, "")
-	defer shown.End()
-	emit := func(l undo.Line) error {
-		if l.Plan != nil {
-			plan = *l.Plan
-		} else if l.Progress != nil {
-			showUndo(shown, *l.Progress)
-		}
-		_, err := io.WriteString(w, l.Script)
-		return err
+// withBackup returns the undo that the flags describe. The progress of its archive and of its scratch server replaces
+// the one that is shown. Call u.backups.endProgress afterwards.
+func (u *cascadeUndo) withBackup(req undo.Request, shown *cli.Progress) cascade.Undo {
+	o := u.origin
+	with := cascade.Undo{Source: o.config(), Patience: archiveWait}
+	with.Waiting = func() { fmt.Fprintln(o.p.Stderr, "waiting until the archive has caught up with the source") }
+	with.Open = func(ctx context.Context) (*backup.Archive, error) {
+		shown.End()
+		return u.backups.open(ctx, o.cmd)
 	}
-	var reach undo.Reach
-	err = u.inArchive(ctx, req.Account, func(_ *backup.Archive, undoer *undo.Undoer) (err error) {
-		defer shown.End()
-		reach, err = undoer.Survey(ctx, req, emit)
-		return err
-	})
-	// The rows of cascades resolve no conflict, unless they lead to further later changes.
-	if err != nil || plan.Changed > 0 && !req.IncludeLater && (!plan.Skips || len(plan.Tables) == 0) {
-		return plan, err
+	if node, is := u.binlogReader.(nodeReader); is { // so the command needs no account at the source
+		with.Source.Node = func(ctx context.Context, name scan.Name) ([]*schema.Table, gtid.Set, error) {
+			return node.describe(ctx, api.DescribeTable{Schema: name.Schema, Table: name.Table, Account: req.Account})
+		}
 	}
-	// The archive must also have each DDL that the definitions reflect. So it has to catch up once more.
-	err = u.inArchive(ctx, req.Account, func(from *backup.Archive, undoer *undo.Undoer) error {
-		if len(reach.Tables) == 0 {
-			return undoer.Run(ctx, req, emit)
-		}
-		finder := cascade.New(from, u.request(shown), reach)
-		defer u.backups.endProgress()
-		err := undoer.WithCascades(finder, reach).Run(ctx, req, func(l undo.Line) error {
-			u.backups.endProgress()
-			return emit(l)
-		})
-		if id := finder.Backup(); id != "" {
-			u.found = &cascadedRows{id, finder.Found}
-		}
-		return errors.Join(err, finder.Close())
-	})
-	return plan, err
-}
-
-// request returns the request for the scratch server. Its progress replaces that of the undo.
-func (u *cascadeUndo) request(shown *cli.Progress) backup.Request {
-	r, _ := u.backups.request() // it fails only for a moment in the flags
-	show := r.Progress
-	r.Progress = func(step, unit string, done, all uint64) {
+	with.Scratch, _ = u.backups.request() // it fails only for a moment in the flags
+	show := with.Scratch.Progress
+	with.Scratch.Progress = func(step, unit string, done, all uint64) {
 		shown.End()
 		show(step, unit, done, all)
 	}
-	r.FallsBack = u.backups.fallsBack
-	return r
+	with.Scratch.FallsBack = u.backups.fallsBack
+	return with
 }
 
-// inArchive waits until the archive has all that the source has committed by now, and calls do.
-func (u *cascadeUndo) inArchive(
-	ctx context.Context, as undo.Account, do func(*backup.Archive, *undo.Undoer) error,
-) error {
-	o := u.origin
-	source, err := u.sourceState(ctx)
+// describe returns what undo.Undoer.Describe does at the node.
+func (c nodeReader) describe(ctx context.Context, q api.DescribeTable) ([]*schema.Table, gtid.Set, error) {
+	got, err := api.OpDescribeTable.Call(ctx, c.Client, q)
 	if err != nil {
-		return err
-	}
-	told := false
-	open := func(ctx context.Context) (*backup.Archive, error) {
-		a, err := u.backups.open(ctx, o.cmd)
-		if err == nil && !told && a.Covers(source) != nil {
-			fmt.Fprintln(o.p.Stderr, "waiting until the archive has caught up with the source")
-			told = true
-		}
-		return a, err
-	}
-	from, err := backup.AwaitServer(ctx, open, archiveWait, source, func(error) bool { return true })
-	if from == nil {
-		return err
-	}
-	defer func() { _ = from.Close() }() // it has only temporary files
-	if err != nil {
-		return &undo.Refusal{
-			Why: fmt.Sprintf("the archive stays behind the source, or belongs to another one: %v", err),
-			Next: "see in `kingbus status` why the archive is behind, and run the command again. To get back only " +
-				"the rows that the binlog has, replace --restore-cascades by --ignore-cascades",
-		}
-	}
-	cfg := local.Config{Archive: from.Catalogue(), Warn: func(string) {}}
-	if o.hasServer() {
-		cfg.Server = &o.server
-		cfg.Warn = func(text string) { fmt.Fprintf(o.p.Warnings(), "warning: %s\n", cli.Printable(text)) }
-	}
-	undoer, err := local.Open(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	// The archive has caught up. The script finds the conflicts that arise from now on.
-	undoer.Search.CatchUp, undoer.Search.Lacks, undoer.SearchCommand = nil, nil, o.searchCommand()
-	if !o.hasServer() {
-		undoer.Origin, undoer.Define = undo.FromNode, u.defineAtNode
-		undoer.Search.Define = func(ctx context.Context, database, name string) (*schema.Table, error) {
-			return undoer.Define(ctx, as, database, name)
-		}
-	}
-	undoer.Define = u.once(undoer.Define)
-	return do(from, undoer)
-}
-
-type defineFunc = func(ctx context.Context, as undo.Account, database, name string) (*schema.Table, error)
-
-// once returns a function that reads each definition only once.
-func (u *cascadeUndo) once(define defineFunc) defineFunc {
-	return func(ctx context.Context, as undo.Account, database, name string) (t *schema.Table, err error) {
-		key := scan.Name{Schema: database, Table: name}
-		if t = u.definitions[key]; t == nil {
-			t, err = define(ctx, as, database, name)
-			u.definitions[key] = t
-		}
-		return t, err
-	}
-}
-
-// defineAtNode implements undo.Undoer.Define, so that the command needs no account at the source.
-func (u *cascadeUndo) defineAtNode(ctx context.Context, as undo.Account, database, name string) (*schema.Table, error) {
-	got, err := api.OpDescribeTable.Call(ctx, u.node(), api.DescribeTable{Schema: database, Table: name, Account: as})
-	if err != nil {
-		return nil, err
+		return nil, got.Executed, err
 	}
 	tables, err := got.Decode()
-	if err != nil {
-		return nil, err
-	}
-	if len(tables) == 0 {
-		return nil, schema.ErrNotFound
-	}
-	for _, t := range tables[1:] {
-		if key := (scan.Name{Schema: t.Schema, Table: t.Name}); u.definitions[key] == nil {
-			u.definitions[key] = t
-		}
-	}
-	return tables[0], nil
-}
-
-func (u *cascadeUndo) node() *api.Client { return u.binlogReader.(nodeReader).Client }
-
-// sourceState returns the transactions that the source has now.
-func (u *cascadeUndo) sourceState(ctx context.Context) (st instance.State, err error) {
-	if u.origin.hasServer() {
-		return u.origin.server.GTIDs(ctx)
-	}
-	got, err := api.OpDescribeTable.Call(ctx, u.node(), api.DescribeTable{})
-	st.Executed = got.Executed
-	return st, err
-}
-
-// offer adds --restore-cascades to the refusal for cascades. If that flag would work, it becomes the first way on.
-func (u *cascadeUndo) offer(ctx context.Context, req undo.Request, f *api.Failure) {
-	plan, err := u.usableBackup(ctx, req, f.CascadedIn)
-	if err != nil {
-		f.Next += fmt.Sprintf(". With a backup in the archive, --restore-cascades would bring back all rows. That "+
-			"does not work here: %s", strings.ReplaceAll(backup.Explain(err).Error(), "`", ""))
-		return
-	}
-	f.Flags = strings.Replace(f.Flags, undo.IgnoreCascades, "--restore-cascades", 1)
-	if req.DryRun { // the restore is too much work for a plan alone
-		f.Flags += " --out undo.sql"
-	}
-	f.Next = fmt.Sprintf("to get back all rows, with the help of the backup %s (%s), add %s. The command restores "+
-		"that backup in %s, and copies only the missing rows. To get back only the rows that the binlog has, give %s "+
-		"instead of --restore-cascades", plan.Backup, config.FormatSize(plan.Size), f.Flags, u.backups.scratch.workDir,
-		undo.IgnoreCascades)
-}
-
-// usableBackup returns the plan for the backup that leads to a transaction on this machine.
-func (u *cascadeUndo) usableBackup(ctx context.Context, req undo.Request, name string) (plan backup.Plan, err error) {
-	if err := u.obstacle(req); err != nil {
-		return plan, err
-	}
-	request, _ := u.backups.request() // it fails only for a moment in the flags
-	defer u.backups.endProgress()
-	request.Planned, request.Progress = nil, func(string, string, uint64, uint64) {}
-	request.Moment.Target.History, request.Moment.Options.History = req.History, req.History
-	if request.Moment.GTID, err = gtid.ParseAnyGTID(name); err != nil {
-		return plan, errors.New("the transaction has no GTID")
-	}
-	from, err := u.backups.open(ctx, u.origin.cmd)
-	if err != nil {
-		return plan, err
-	}
-	defer func() { _ = from.Close() }() // it has only temporary files
-	if _, err := from.Catalogue().Find(ctx, request.Moment.Target); errors.Is(err, stream.ErrNotYet) {
-		// The mistake is not archived yet, so all backups are older.
-		source, err := u.sourceState(ctx)
-		if err != nil {
-			return plan, err
-		}
-		if archived := from.Catalogue().Brief().Executed; source.Lacks(archived).Equal(archived) {
-			return plan, errors.New("the archive belongs to another source")
-		}
-		request.Moment = restore.Moment{Latest: true, AnyAge: true}
-	}
-	if plan, err = from.Plan(ctx, request); err != nil {
-		return plan, err
-	}
-	return plan, cascade.Doubt(plan.Doubts, nil)
+	return tables, got.Executed, err
 }
 
 // printCascades says how many rows of a plan come from a backup.
-func printCascades(w io.Writer, c *cascadedRows) {
+func printCascades(w io.Writer, c *cascade.Found) {
 	if c != nil {
 		fmt.Fprintf(w, "\nrow changes of cascades, from the backup %s: %d\n", cli.Printable(c.Backup), c.Rows)
 	}

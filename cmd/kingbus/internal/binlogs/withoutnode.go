@@ -217,21 +217,27 @@ func (o *binlogOrigin) commandLine(words ...string) string {
 	return cli.Printable(strings.Join(words, " "))
 }
 
+// config returns what the flags say about the files and the server.
+func (o *binlogOrigin) config() local.Config {
+	cfg := local.Config{Paths: o.paths, SearchCommand: o.searchCommand()}
+	cfg.Warn = func(text string) { fmt.Fprintf(o.p.Warnings(), "warning: %s\n", cli.Printable(text)) }
+	if o.hasServer() {
+		cfg.Server = &o.server
+	}
+	return cfg
+}
+
 // run opens the binlog, and calls do. Its errors are those that a node would send.
 func (o *binlogOrigin) run(ctx context.Context, do func(*undo.Undoer) error) (err error) {
 	shown, began := cli.NewProgress(o.p.Stderr, ""), time.Now()
 	defer shown.End()
-	cfg := local.Config{Paths: o.paths}
-	cfg.Warn = func(text string) { fmt.Fprintf(o.p.Warnings(), "warning: %s\n", cli.Printable(text)) }
+	cfg := o.config()
 	cfg.Progress = func(file string, done, all uint64) {
 		if done == all {
 			shown.End()
 		} else if time.Since(began) > time.Second {
 			shown.Show("verifying "+cli.Printable(file), done, all)
 		}
-	}
-	if o.hasServer() {
-		cfg.Server = &o.server
 	}
 	if o.archive.URL != "" {
 		var archived *standalone.Binlog
@@ -287,18 +293,20 @@ func (o *binlogOrigin) searching(ctx context.Context, do func(searchFunc) error)
 func (o *binlogOrigin) undo(ctx context.Context, req undo.Request, w, stderr io.Writer) (plan undo.Plan, err error) {
 	shown := cli.NewProgress(stderr, "")
 	defer shown.End()
-	err = o.run(ctx, func(u *undo.Undoer) error {
-		u.SearchCommand = o.searchCommand()
-		return u.Run(ctx, req, func(l undo.Line) error {
-			switch {
-			case l.Plan != nil:
-				plan = *l.Plan
-			case l.Progress != nil:
-				showUndo(shown, *l.Progress)
-			}
-			_, err := io.WriteString(w, l.Script)
-			return err
-		})
-	})
+	err = o.run(ctx, func(u *undo.Undoer) error { return u.Run(ctx, req, receiver(w, shown, &plan)) })
 	return plan, err
+}
+
+// receiver returns the function that takes the lines of an undo in this process.
+func receiver(script io.Writer, shown *cli.Progress, plan *undo.Plan) func(undo.Line) error {
+	return func(l undo.Line) error {
+		switch {
+		case l.Plan != nil:
+			*plan = *l.Plan
+		case l.Progress != nil:
+			showUndo(shown, *l.Progress)
+		}
+		_, err := io.WriteString(script, l.Script)
+		return err
+	}
 }

@@ -5,6 +5,7 @@
 // gets the rows events of the affected tables one by one. At each change that has cascaded, it does the work of the
 // foreign keys with ordinary statements. Its own binlog then has the rows that the source's binlog lacks.
 //
+//	undo.go     runs the undo in the archive, and advises it after a refusal
 //	follow.go   brings the scratch server to a rows event
 //	keys.go     has the foreign keys of that moment
 //	spread.go   deletes and changes the child rows
@@ -28,10 +29,10 @@ import (
 	"kingbus/internal/storage/stream"
 )
 
-// Finder implements undo.Cascades. It starts its scratch server at the first cause. Only one goroutine may use it.
-type Finder struct {
-	// Found counts the row changes that Rows has returned.
-	Found uint64
+// finder implements undo.Cascades. It starts its scratch server at the first cause. Only one goroutine may use it.
+type finder struct {
+	// found counts the row changes that Rows has returned.
+	found uint64
 
 	from    *backup.Archive
 	request backup.Request
@@ -44,25 +45,17 @@ type Finder struct {
 	journal  *journal
 }
 
-// New returns a Finder for the tables of a survey. It sets the moment and the tables of the request. Call Close.
-func New(from *backup.Archive, r backup.Request, reach undo.Reach) *Finder {
+// newFinder returns a finder for the tables of a survey. It sets the moment and the tables of the request. Call close.
+func newFinder(from *backup.Archive, r backup.Request, reach undo.Reach) *finder {
 	r.Moment, r.Binlog = restore.Moment{Target: stream.Target{Position: reach.First}}, true
 	if !reach.Unknown {
 		r.Only = reach.Tables
 	}
-	return &Finder{from: from, request: r, reach: reach}
+	return &finder{from: from, request: r, reach: reach}
 }
 
-// Backup returns the ID of the backup that the scratch server has got, or "".
-func (f *Finder) Backup() string {
-	if f.server == nil {
-		return ""
-	}
-	return f.server.Plan.Backup
-}
-
-// Close removes the scratch server.
-func (f *Finder) Close() error {
+// close removes the scratch server.
+func (f *finder) close() error {
 	if f.follower != nil {
 		f.follower.in.Close()
 	}
@@ -75,8 +68,8 @@ func (f *Finder) Close() error {
 	return f.server.Close()
 }
 
-// Rows implements undo.Cascades. After an error, only Close may be called.
-func (f *Finder) Rows(ctx context.Context, cause undo.Cause, each func(*scan.Event) error) error {
+// Rows implements undo.Cascades. After an error, only close may be called.
+func (f *finder) Rows(ctx context.Context, cause undo.Cause, each func(*scan.Event) error) error {
 	var failed error // it is not about the scratch server
 	err := f.rows(ctx, cause, func(e *scan.Event) error {
 		failed = each(e)
@@ -94,7 +87,7 @@ func (f *Finder) Rows(ctx context.Context, cause undo.Cause, each func(*scan.Eve
 	return refuse(otherWays, "the rows of the cascades cannot be taken from a backup: %v", backup.Explain(err))
 }
 
-func (f *Finder) rows(ctx context.Context, cause undo.Cause, each func(*scan.Event) error) error {
+func (f *finder) rows(ctx context.Context, cause undo.Cause, each func(*scan.Event) error) error {
 	if f.server == nil {
 		if err := f.start(ctx, cause.Transaction); err != nil {
 			return err
@@ -115,7 +108,7 @@ func refuse(next, format string, args ...any) error {
 }
 
 // start brings a scratch server to the moment before a transaction.
-func (f *Finder) start(ctx context.Context, at binlog.Position) (err error) {
+func (f *finder) start(ctx context.Context, at binlog.Position) (err error) {
 	f.request.Moment.Position = at
 	place, err := f.from.Catalogue().Find(ctx, stream.Target{Position: at})
 	if err == nil {
@@ -130,7 +123,7 @@ func (f *Finder) start(ctx context.Context, at binlog.Position) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := Doubt(plan.Doubts, f.reach.Tables); err != nil { // before the backup is fetched
+	if err := doubt(plan.Doubts, f.reach.Tables); err != nil { // before the backup is fetched
 		return err
 	}
 	if f.server, err = f.from.Start(ctx, f.request); err != nil {
@@ -150,7 +143,7 @@ func (f *Finder) start(ctx context.Context, at binlog.Position) (err error) {
 
 // prepare reads the foreign keys of the scratch server, and removes what would disturb the work. It returns the
 // tables that have to stay current.
-func (f *Finder) prepare(ctx context.Context) (*table.Selection, error) {
+func (f *finder) prepare(ctx context.Context) (*table.Selection, error) {
 	c, err := f.connect(ctx, "SET sql_log_bin = 0")
 	if err != nil {
 		return nil, err
@@ -165,14 +158,14 @@ func (f *Finder) prepare(ctx context.Context) (*table.Selection, error) {
 	if kept.Obstacle != "" {
 		return nil, refuse(otherWays, "the rows of the cascades would not be exact, because %s", kept.Obstacle)
 	}
-	if err := Doubt(slices.Concat(f.server.Plan.Doubts, f.server.Doubts), kept.Tables); err != nil {
+	if err := doubt(slices.Concat(f.server.Plan.Doubts, f.server.Doubts), kept.Tables); err != nil {
 		return nil, err
 	}
 	return kept, errors.Join(kept.Detach(ctx, c), f.keys.dropTriggers(ctx, c))
 }
 
-// connect returns a new connection to the scratch server, after some statements. Close ends it.
-func (f *Finder) connect(ctx context.Context, statements ...string) (c mysqlctl.Conn, err error) {
+// connect returns a new connection to the scratch server, after some statements. close ends it.
+func (f *finder) connect(ctx context.Context, statements ...string) (c mysqlctl.Conn, err error) {
 	if c.Client, err = f.server.Dial(ctx, f.server.Target()); err != nil {
 		return c, err
 	}
@@ -180,8 +173,8 @@ func (f *Finder) connect(ctx context.Context, statements ...string) (c mysqlctl.
 	return c, c.ExecAll(ctx, statements...)
 }
 
-// Doubt returns a refusal if a restore has doubts that may concern the rows of some tables. Without tables, all count.
-func Doubt(all restore.Doubts, tables []scan.Name) error {
+// doubt returns a refusal if a restore has doubts that may concern the rows of some tables. Without tables, all count.
+func doubt(all restore.Doubts, tables []scan.Name) error {
 	about := all
 	if len(tables) > 0 {
 		about = nil

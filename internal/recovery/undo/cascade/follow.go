@@ -20,7 +20,7 @@ import (
 // follower applies the rows events between the causes, also those of other people. Their cascades run as they did at
 // the source. It refuses whatever could have changed the tables in another way.
 type follower struct {
-	*Finder
+	*finder
 	in        *scan.Reader
 	out       *restore.RowWriter
 	kept      *table.Selection
@@ -36,12 +36,12 @@ type follower struct {
 	applied, chosen bool
 }
 
-func (f *Finder) newFollower(ctx context.Context, at binlog.Position, kept *table.Selection) (*follower, error) {
+func (f *finder) newFollower(ctx context.Context, at binlog.Position, kept *table.Selection) (*follower, error) {
 	c, err := f.connect(ctx, "SET sql_log_bin = 0")
 	if err != nil {
 		return nil, err
 	}
-	w := &follower{Finder: f, kept: kept, status: f.from.Catalogue().Status()}
+	w := &follower{finder: f, kept: kept, status: f.from.Catalogue().Status()}
 	w.abandoned.List = w.status.Histories
 	if w.out, err = restore.NewRowWriter(ctx, c); err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ import (
 func TestStatementsBetweenCauses(t *testing.T) {
 	p, late := scan.Name{Schema: "shop", Table: "p"}, scan.Name{Schema: "shop", Table: "late"}
 	w := &follower{
-		Finder: &Finder{reach: undo.Reach{Tables: []scan.Name{p, late}}, keys: keys{p: &node{}}},
+		finder: &finder{reach: undo.Reach{Tables: []scan.Name{p, late}}, keys: keys{p: &node{}}},
 		kept:   &table.Selection{Tables: []scan.Name{p}}, tx: new(scan.Transaction),
 	}
 	for text, refused := range map[string]bool{

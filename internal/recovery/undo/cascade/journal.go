@@ -20,7 +20,7 @@ type journal struct {
 	files *series.Series
 }
 
-func (f *Finder) openJournal(ctx context.Context) (_ *journal, err error) {
+func (f *finder) openJournal(ctx context.Context) (_ *journal, err error) {
 	j := &journal{}
 	// Literals are in UTC. Like a cascade, the statements must accept each row that the table has.
 	j.conn, err = f.connect(ctx, "SET sql_log_bin = 1, binlog_format = ROW, binlog_row_image = FULL, autocommit = 1, "+

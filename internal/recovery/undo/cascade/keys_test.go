@@ -83,7 +83,7 @@ func TestDoubt(t *testing.T) {
 	for kind, refused := range map[string]bool{"statement": true, "backup": true, "fulltext": false, "zone": false} {
 		var doubts restore.Doubts
 		doubts.Add(kind, "a reason")
-		if err := Doubt(doubts, tables); (err != nil) != refused {
+		if err := doubt(doubts, tables); (err != nil) != refused {
 			t.Errorf("%s: got %v", kind, err)
 		}
 	}

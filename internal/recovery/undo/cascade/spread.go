@@ -24,7 +24,7 @@ const statementParents, statementBytes = 499, 1 << 20
 // spread applies a cause on the scratch server, and passes on the rows that its cascades change.
 //
 // It works in the order of InnoDB: first the parent, and then its children. So a cycle ends at a row that is gone.
-func (f *Finder) spread(ctx context.Context, cause undo.Cause, each func(*scan.Event) error) error {
+func (f *finder) spread(ctx context.Context, cause undo.Cause, each func(*scan.Event) error) error {
 	e := cause.Event
 	n := f.keys[scan.Name{Schema: e.Table.Schema, Table: e.Table.Name}]
 	if n == nil {
@@ -41,7 +41,7 @@ func (f *Finder) spread(ctx context.Context, cause undo.Cause, each func(*scan.E
 		if err := f.follower.apply(ctx, part); err != nil || !wanted {
 			return err
 		}
-		s := &spreading{Finder: f}
+		s := &spreading{finder: f}
 		s.add(changed{node: n, kind: e.Change, events: func(each func(*scan.Event) error) error { return each(part) }})
 		if err := s.run(ctx); err != nil {
 			return err
@@ -148,7 +148,7 @@ func (t task) deletes() bool { return t.parents.kind == rows.Delete && t.link.On
 
 // spreading runs the cascades of some rows of one table.
 type spreading struct {
-	*Finder
+	*finder
 	tasks []task
 	// deletes and updates have the results of the statements, in their order.
 	deletes, updates []changed
@@ -290,8 +290,8 @@ func (s *spreading) change(ctx context.Context, t task, sql string) error {
 	if err != nil || count == 0 {
 		return err
 	}
-	s.Found += count
-	s.request.Progress("finding the rows of the cascades", "rows", s.Found, 0)
+	s.found += count
+	s.request.Progress("finding the rows of the cascades", "rows", s.found, 0)
 	c := changed{t.link.child, rows.Update, func(each func(*scan.Event) error) error {
 		return s.journal.read(ctx, logged, each)
 	}}

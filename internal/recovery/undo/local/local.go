@@ -1,8 +1,10 @@
 // Package local searches and undoes without a node. The binlog comes from files, from an archive, or from a
-// running server. The definitions of tables always come from a running server. Nothing is written there.
+// running server. The definitions of tables always come from a running server, which a node may ask in our place.
+// Nothing is written there.
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,12 +12,15 @@ import (
 	"time"
 
 	"kingbus/internal/base/budget"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/search"
 	"kingbus/internal/recovery/undo"
+	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/series"
 	"kingbus/internal/storage/stream"
 )
@@ -24,13 +29,33 @@ import (
 type Config struct {
 	Archive search.Binlog
 	Horizon restore.Horizon // of Archive
-	Paths   []string        // see series.Disk
+	// CaughtUp says that the caller has waited until Archive has all that the source has committed.
+	CaughtUp bool
+	Paths    []string // see series.Disk
 	// Server has the tables. A search in Archive or Paths works without it.
 	Server *Server
+	// Node takes the place of a missing Server, and needs Known. It returns what undo.Undoer.Describe does at a node.
+	Node func(context.Context, scan.Name) ([]*schema.Table, gtid.Set, error)
+	// Known gets each definition that is read, so that none is read twice. Optional.
+	Known Definitions
+	// SearchCommand is that of undo.Undoer.
+	SearchCommand string
 	// Warn is called for what may be missing.
 	Warn func(text string)
 	// Progress is series.Config.Progress.
 	Progress func(file string, done, all uint64)
+}
+
+// Definitions has those of some tables at the source.
+type Definitions map[scan.Name]*schema.Table
+
+// GTIDs returns the transactions that the source has now. It needs Server or Node.
+func (c Config) GTIDs(ctx context.Context) (st instance.State, err error) {
+	if c.Server != nil {
+		return c.Server.GTIDs(ctx)
+	}
+	_, st.Executed, err = c.Node(ctx, scan.Name{})
+	return st, err
 }
 
 const (
@@ -53,24 +78,35 @@ func Open(ctx context.Context, cfg Config) (_ *undo.Undoer, err error) {
 		}
 	}
 	origin := undo.FromArchive
+	if cfg.Node != nil {
+		origin = undo.FromNode
+	}
 	if cfg.Archive == nil {
 		origin = undo.FromFiles
 		if err := b.openSeries(ctx); err != nil {
 			return nil, err
 		}
 	}
-	s := &search.Searcher{Binlog: b, Memory: budget.New(memoryLimit), CatchUp: b.catchUp, WithoutNode: true}
-	if cfg.Archive != nil {
+	s := &search.Searcher{Binlog: b, Memory: budget.New(memoryLimit), WithoutNode: true}
+	if !cfg.CaughtUp {
+		s.CatchUp = b.catchUp
+	}
+	if cfg.Archive != nil && !cfg.CaughtUp {
 		s.Lacks = b.lacks
 	}
 	s.Define = func(ctx context.Context, database, name string) (t *schema.Table, err error) {
+		if cfg.Node != nil {
+			return b.define(ctx, undo.Account{}, database, name)
+		}
 		err = b.onServer(ctx, func(c *wire.Client) error {
 			t, err = schema.ReadColumns(ctx, c, database, name)
 			return err
 		})
 		return t, err
 	}
-	return &undo.Undoer{Search: s, Define: b.define, Dir: os.TempDir(), Room: room, Origin: origin}, nil
+	return &undo.Undoer{
+		Search: s, Define: b.define, Dir: os.TempDir(), Room: room, Origin: origin, SearchCommand: cfg.SearchCommand,
+	}, nil
 }
 
 // opened is the binlog of a Config. Its source is the server that has the tables, if there is one.
@@ -120,11 +156,36 @@ func (b *opened) onServer(ctx context.Context, do func(*wire.Client) error) erro
 
 // define implements undo.Undoer.Define.
 func (b *opened) define(ctx context.Context, _ undo.Account, database, name string) (t *schema.Table, err error) {
-	err = b.onServer(ctx, func(c *wire.Client) error {
-		t, err = schema.Read(ctx, c, database, name)
-		return err
-	})
+	key := scan.Name{Schema: database, Table: name}
+	switch {
+	case b.Known[key] != nil:
+		return b.Known[key], nil
+	case b.Node != nil:
+		t, err = b.askNode(ctx, key)
+	default:
+		err = b.onServer(ctx, func(c *wire.Client) error {
+			t, err = schema.Read(ctx, c, database, name)
+			return err
+		})
+	}
+	if err == nil && b.Known != nil {
+		b.Known[key] = t
+	}
 	return t, err
+}
+
+// askNode returns a definition. It keeps those of the table's descendants, which the node sends along.
+func (b *opened) askNode(ctx context.Context, name scan.Name) (*schema.Table, error) {
+	tables, _, err := b.Node(ctx, name)
+	if err != nil || len(tables) == 0 {
+		return nil, cmp.Or(err, schema.ErrNotFound)
+	}
+	for _, t := range tables[1:] {
+		if key := (scan.Name{Schema: t.Schema, Table: t.Name}); b.Known[key] == nil {
+			b.Known[key] = t
+		}
+	}
+	return tables[0], nil
 }
 
 // catchUp implements search.Searcher.CatchUp. Copies of the binlog cannot catch up. They get a warning instead
