@@ -62,7 +62,7 @@ before_page() {
 
 after_page() {
 	case $1 in
-	replay-files.md)
+	own-backups.md:replay-files-with-mysqlbinlog)
 		stop_application
 		ask r1 "DO WAIT_FOR_EXECUTED_GTID_SET('$(ask db1 'SELECT @@GLOBAL.gtid_executed')', 120)"
 		has r1 "$payments" 1 '$'

@@ -51,8 +51,9 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 
 # Each page needs what the pages before it have created.
 pages="container.md kubernetes.md install.md automation.md:cluster accounts.md replicas.md undo.md retention.md
-	own-backups.md:make-a-dump replay-files.md archive.md own-backups.md:restore-a-server restore.md
-	find-position.md replace-node.md automation.md:semi-sync semi-sync.md
+	own-backups.md:make-a-dump own-backups.md:replay-files-with-mysqlbinlog archive.md
+	own-backups.md:restore-a-server restore.md search.md:find-a-position
+	replace-node.md automation.md:semi-sync semi-sync.md
 	managed-mysql.md monitoring.md status.md security.md automation.md:managed-servers switchover.md upgrade.md
 	find-source.md orchestrator.md reads.md
 	cdc.md cdc/debezium.md cdc/flink-cdc.md cdc/canal.md cdc/maxwell.md cdc/libraries.md failover.md
