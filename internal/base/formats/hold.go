@@ -20,6 +20,7 @@ func Waiting(format uint16) (out []string) {
 	}{
 		{8, "all that docs/limits/upgrade.md lists for older nodes"},
 		{Drain, "the wait of a switchover for the running statements of applications"},
+		{LongWrite, "the record that a long write has prevented a switchover, which a handover needs to try again"},
 		{Stopping, "the handover before a planned stop of the source"},
 		{RelaxedSyncs, "distrust of a server that has crashed with relaxed syncs"},
 		{HiddenErrant, "the record of errant transactions that a MariaDB hides"},

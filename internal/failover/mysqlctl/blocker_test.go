@@ -1,6 +1,7 @@
 package mysqlctl
 
 import (
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -69,6 +70,9 @@ func TestFenceNamesWrite(t *testing.T) {
 			})
 			if err == nil || !strings.HasSuffix(err.Error(), "of the type INSERT") { // the read-only token sees it
 				t.Errorf("the error does not name the write: %v", err)
+			}
+			if long := new(LongWrite); !errors.As(err, long) || long.Committing {
+				t.Errorf("the error does not have an ordinary long write: %v", err)
 			}
 		})
 	}

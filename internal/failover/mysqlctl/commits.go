@@ -26,8 +26,10 @@ type Commit struct {
 // committing selects the sessions that write their transaction to the disk, or wait for their turn.
 // MySQL keeps its state for a while after the commit of a DDL statement, so the session must also have
 // an open transaction. Sessions that wait for a lock have other states.
-const committing = "p.state IN ('waiting for handler commit', 'Commit', 'Writing to binlog', " +
-	"'Waiting for someone to free space') AND t.trx_rows_modified > 0"
+const (
+	committing   = "p.state IN (" + commitStates + ") AND t.trx_rows_modified > 0"
+	commitStates = "'waiting for handler commit', 'Commit', 'Writing to binlog', 'Waiting for someone to free space'"
+)
 
 // OldestCommit returns the oldest commit in progress. It returns none while a commit waits for a
 // semi-sync acknowledgement, because the other commits wait behind that one. It takes no lock of the

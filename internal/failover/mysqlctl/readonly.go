@@ -139,7 +139,7 @@ func (c Conn) Fence(ctx context.Context, allowed func(context.Context) error) (g
 	}
 	err := c.closeSource(ctx)
 	if wire.IsCode(err, wire.ErLockWaitTimeout) {
-		err = fmt.Errorf("%w; a running write or LOCK TABLES blocks read_only%s", err, c.longestWrite(ctx))
+		err = c.withLongestWrite(ctx, fmt.Errorf("%w; a running write or LOCK TABLES blocks read_only", err))
 	}
 	if err != nil {
 		return gtid.Set{}, err

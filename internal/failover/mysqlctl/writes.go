@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/storage/scan"
@@ -17,9 +18,11 @@ type Write struct {
 	// ID is that of its connection.
 	ID uint32
 	// Seconds is its time in the process list.
-	Seconds   int
-	client    string
-	statement *scan.Statement
+	Seconds int
+	// Committing means that it waits for the disk, or for a semi-sync acknowledgement.
+	Committing bool
+	client     string
+	statement  *scan.Statement
 	// reads means that the session only reads now, but has uncommitted changes. That can be a part of a write, because
 	// the process list shows the present statement of a trigger or a stored routine.
 	reads bool
@@ -28,6 +31,21 @@ type Write struct {
 // Long reports whether the statement writes, and has run for at least a second. The server counts the ticks of its
 // clock, so even a very short statement can have the time 1.
 func (w Write) Long() bool { return w.Seconds > 1 && !w.reads }
+
+// Outlasts reports whether the statement writes, and has certainly run for longer than d.
+func (w Write) Outlasts(d time.Duration) bool {
+	return w.Long() && time.Duration(w.Seconds-1)*time.Second >= d
+}
+
+// Same reports whether two looks have seen the same statement. One that a client repeats can seem so, too.
+func (w Write) Same(other Write) bool {
+	return w.ID == other.ID && w.statement.Text == other.statement.Text
+}
+
+// LongWrite is the error for a Write that is in the way of a switchover.
+type LongWrite struct{ Write }
+
+func (e LongWrite) Error() string { return e.String() }
 
 // DDL reports whether the statement changes a definition.
 func (w Write) DDL() bool {
@@ -49,6 +67,7 @@ var (
 
 // onlyReads judges a statement by its text.
 func onlyReads(text string) bool {
+	text = (&scan.Statement{Text: text}).Unwrapped()
 	switch strings.ToUpper(firstWord.FindStringSubmatch(text)[1]) {
 	case "SELECT", "SHOW", "TABLE", "DO", "CHECKSUM", "CHECK", "EXPLAIN":
 		return true
@@ -60,27 +79,31 @@ func onlyReads(text string) bool {
 
 // RunningWrites returns the statements of applications that may write, the oldest first.
 func (c Conn) RunningWrites(ctx context.Context) (writes []Write, err error) {
-	rows, err := c.rows(ctx, 5, "SELECT id AS running, CONCAT(user, '@', host), time, LEFT(info, 8192), "+
-		"id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx WHERE trx_rows_modified > 0) FROM "+
+	rows, err := c.rows(ctx, 6, "SELECT id AS running, CONCAT(user, '@', host), time, LEFT(info, 8192), "+
+		"id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx WHERE trx_rows_modified > 0), "+
+		"state IN ("+commitStates+") OR state LIKE 'Waiting for semi-sync ACK%' FROM "+
 		instance.Processes(c)+" WHERE "+applications+" AND command <> 'Sleep' AND info IS NOT NULL ORDER BY time DESC")
 	for _, row := range rows {
 		id, _ := strconv.ParseUint(string(row[0]), 10, 64) // the greeting has only the lower 32 bits, too
 		seconds, _ := strconv.Atoi(string(row[2]))
 		text := string(row[3])
 		if reads := onlyReads(text); !reads || string(row[4]) == "1" {
-			writes = append(writes, Write{uint32(id), seconds, string(row[1]), &scan.Statement{Text: text}, reads})
+			writes = append(writes, Write{
+				ID: uint32(id), Seconds: seconds, Committing: string(row[5]) == "1",
+				client: string(row[1]), statement: &scan.Statement{Text: text}, reads: reads,
+			})
 		}
 	}
 	return writes, err
 }
 
-// longestWrite describes the statement that has most likely blocked a fence, or returns "". An idle
+// withLongestWrite adds to the error of a fence the statement that has most likely blocked it. An idle
 // transaction blocks none. Statements that began during the fence have only waited for it.
-func (c Conn) longestWrite(ctx context.Context) string {
+func (c Conn) withLongestWrite(ctx context.Context, err error) error {
 	writes, _ := c.RunningWrites(ctx) // the caller has an error already
 	i := slices.IndexFunc(writes, Write.Long)
 	if i < 0 {
-		return ""
+		return err
 	}
-	return "; the oldest statement that may write is that of " + writes[i].String()
+	return fmt.Errorf("%w; the oldest statement that may write is that of %w", err, LongWrite{writes[i]})
 }

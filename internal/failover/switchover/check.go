@@ -75,7 +75,7 @@ func (r *Runner) check(ctx context.Context, sw *roster.Switch, now *roster.Roste
 	if err == nil && sw.Failover {
 		err = r.awaitCandidate(ctx, sw, candidate)
 	} else if err == nil {
-		err = r.approach(ctx, sw, old, from, to)
+		err = r.awaitMoment(ctx, sw, old, from, to)
 	}
 	if err == nil && !sw.Failover { // as a replica, it must be durable
 		err = r.fleet.SyncBinlogNow(ctx, from)
@@ -169,6 +169,23 @@ func (r *Runner) objection(sw *roster.Switch) error {
 		return nil
 	}
 	return r.cfg.Objection()
+}
+
+// awaitMoment waits until a switchover would pause the applications only briefly. old is the state of the source.
+func (r *Runner) awaitMoment(ctx context.Context, sw *roster.Switch, old instance.State,
+	from, to mysqlctl.Server,
+) error {
+	if err := r.approach(ctx, sw, old, from, to); err != nil {
+		return err
+	}
+	waited, err := r.awaitLull(ctx, sw, from)
+	if err != nil || !waited {
+		return err
+	}
+	if old, err = r.fleet.Dial.Probe(ctx, from); err != nil {
+		return err
+	}
+	return r.approach(ctx, sw, old, from, to)
 }
 
 // near is how long the new server may need for the last transactions. Writes are refused meanwhile.

@@ -8,14 +8,61 @@ import (
 	"sync"
 	"time"
 
+	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/routing"
 )
 
-// writesTime limits a look at the statements of the source.
-const writesTime = 2 * time.Second
+const (
+	// writesTime limits a look at the statements of the source.
+	writesTime = 2 * time.Second
+	// A switchover waits up to lullTime for a moment at which no write has run for lullEvery.
+	lullTime, lullEvery = 3 * time.Second, 50 * time.Millisecond
+)
+
+// awaitLull waits for a moment without a slow write. It comes before the drain, so applications notice neither the
+// wait nor a refusal. waited means that a slow write may have ended, which the new source has yet to apply.
+func (r *Runner) awaitLull(ctx context.Context, sw *roster.Switch, from mysqlctl.Server) (waited bool, err error) {
+	var before []mysqlctl.Write
+	for late := time.Now().Add(lullTime); ; {
+		writes, _ := runningWrites(ctx, r.connector(sw), from) // the drain asks again if it must know
+		lasts := func(w mysqlctl.Write) bool { return before == nil || slices.ContainsFunc(before, w.Same) }
+		if !slices.ContainsFunc(writes, lasts) {
+			return waited, nil
+		}
+		if time.Now().After(late) { // a source can be too busy for a lull, although the drain would succeed
+			for _, w := range writes {
+				if w.Outlasts(primaryproxy.PauseTime) {
+					return true, tooLong(w, "nothing was changed, and no application was disconnected")
+				}
+			}
+			return true, nil
+		}
+		waited, before = before != nil, writes
+		if !notify.Pause(ctx, lullEvery) {
+			return waited, context.Cause(ctx)
+		}
+	}
+}
+
+// tooLong returns the error with which a write ends a switchover.
+func tooLong(w mysqlctl.Write, result string) error {
+	return withWriteAdvice(fmt.Errorf("a write has not finished in time, so %s: %w", result,
+		mysqlctl.LongWrite{Write: w}))
+}
+
+// withWriteAdvice adds the next step to the error of a source that is busy. Only a commit that hangs can be a
+// reason for a failover.
+func withWriteAdvice(err error) error {
+	var long mysqlctl.LongWrite
+	if errors.As(err, &long) && !long.Committing {
+		return fmt.Errorf("%w; try again when it has ended, or end it at the source with `KILL %d`", err, long.ID)
+	}
+	return fmt.Errorf("%w; try again when the source has finished its commits. %s", err, fleet.ForceAdvice)
+}
 
 // drain lets the statements at the ports finish, because the fence closes their connections and drops held
 // responses. It changes no server, so an error cancels the switchover without StepUndo.
@@ -46,8 +93,7 @@ func (r *Runner) drain(ctx context.Context, sw *roster.Switch, from mysqlctl.Ser
 	for _, w := range writes {
 		// The sessions of a silent node are not known, but it has passed no request for a second.
 		if w.Long() || slices.Contains(left.Sessions, w.ID) || len(silent) > 0 && w.Seconds > 0 {
-			return fmt.Errorf("a write has not finished in time, so the source was not changed: %s; "+
-				"try again when it has ended. %s", w, fleet.ForceAdvice)
+			return tooLong(w, "the source was not changed")
 		}
 	}
 	q.Last = true // a write may have ended just now, so its response gets a moment to pass

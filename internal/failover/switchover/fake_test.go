@@ -76,7 +76,7 @@ func (s settings) show(sql, uuid string) (columns []string, rows [][]string) {
 	}
 	switch {
 	case strings.Contains(sql, "id AS running"):
-		return strings.Fields("running client time info changed"), nil
+		return strings.Fields("running client time info changed commits"), nil
 	case strings.Contains(sql, "AS crowded"):
 		return row("crowded", "0")
 	case strings.Contains(sql, "AS decided"):

@@ -16,11 +16,16 @@ import (
 type drainedPort struct {
 	drainer *routing.Drainer
 	paused  atomic.Bool
+	pauses  atomic.Int64
 	// running is a statement of the connection 7 that does not end by itself, or nil.
 	running atomic.Pointer[string]
 }
 
-func (p *drainedPort) Pause()  { p.paused.Store(true) }
+func (p *drainedPort) Pause() {
+	p.paused.Store(true)
+	p.pauses.Add(1)
+}
+
 func (p *drainedPort) Resume() { p.paused.Store(false) }
 func (*drainedPort) SealAll()  {}
 
@@ -51,14 +56,24 @@ func (m *member) ports() map[string]routing.AskPort {
 	return all
 }
 
+// oldWrite ends a statement that has run for a minute.
+const oldWrite = " -- old"
+
 // showRunning answers mysqlctl.Conn.RunningWrites.
 func (w *world) showRunning() (columns []string, rows [][]string, err error) {
 	for _, m := range w.members {
 		if text := m.port.running.Load(); text != nil {
-			rows = append(rows, []string{"7", "app@" + m.name, "1", *text, "0"})
+			age, committing := "1", "0"
+			if strings.HasSuffix(*text, oldWrite) {
+				age = "60"
+			}
+			if strings.HasPrefix(*text, "COMMIT") {
+				committing = "1"
+			}
+			rows = append(rows, []string{"7", "app@" + m.name, age, *text, "0", committing})
 		}
 	}
-	return []string{"running", "client", "time", "info", "changed"}, rows, nil
+	return []string{"running", "client", "time", "info", "changed", "commits"}, rows, nil
 }
 
 // checkDrain checks a change of the settings. The caller holds the mutex.
@@ -133,5 +148,23 @@ func (w *world) drainScenes() (scenes []func(context.Context, *machine)) {
 			}
 		})
 	}
-	return scenes
+	return append(scenes, w.refusedByWrite)
+}
+
+// refusedByWrite: a write that is already long refuses a switchover before any port pauses. Only a commit that hangs
+// is a reason to advise a failover.
+func (w *world) refusedByWrite(ctx context.Context, source *machine) {
+	w.awaitOneLeader()
+	n, to := w.follower(), w.machines[0]
+	if to == source {
+		to = w.machines[1]
+	}
+	defer n.port.running.Store(nil)
+	for _, verb := range []string{"INSERT", "COMMIT"} {
+		n.port.running.Store(new(verb + oldWrite))
+		pauses := n.port.pauses.Load()
+		sw := w.finish(ctx, roster.Switch{To: to.Name, Seconds: 60})
+		w.expect(sw.Step == roster.StepFailed && sw.LongWrite && n.port.pauses.Load() == pauses, "%s: %+v", verb, sw)
+		w.expect(strings.Contains(sw.Error, "--force") == (verb == "COMMIT"), "%s: %s", verb, sw.Error)
+	}
 }

@@ -232,6 +232,7 @@ func (w *world) failoverDuringCopy(ctx context.Context, old *machine) {
 	w.until("the copy begins", func() bool { return old.cloning })
 	w.elect(w.others()[0])
 	time.Sleep(time.Second)
+	w.awaitOneLeader()
 	w.locked(func() { w.machine(followedIn(w.settings).Server).crash() })
 	sw := w.finish(ctx, roster.Switch{Failover: true, Seconds: 60})
 	w.until("the failover ends during the copy", func() bool { return sw.Step == roster.StepDone && old.cloning })

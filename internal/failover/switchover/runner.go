@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -129,11 +130,12 @@ func (r *Runner) lead(ctx context.Context) error {
 		} else {
 			log.Info("a step of the switch is done", "took", took.Round(time.Millisecond))
 		}
+		sw.LongWrite = sw.LongWrite || errors.As(err, new(mysqlctl.LongWrite))
 		next := sw.Next(err, took)
 		if next.Step == roster.StepDone {
 			r.cfg.Attempt.End()
 		}
-		if next.Step == roster.StepFailed && !sw.OnlyLate && sw.Step != roster.StepDrain {
+		if next.Step == roster.StepFailed && !sw.OnlyLate && !sw.LongWrite && sw.Step != roster.StepDrain {
 			r.failed[sw.To] = time.Now()
 		}
 		if next.Step == sw.Step { // this step is repeated until it succeeds

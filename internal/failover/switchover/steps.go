@@ -28,7 +28,7 @@ func (r *Runner) fence(ctx context.Context, sw *roster.Switch, from mysqlctl.Ser
 			set, err := c.Fence(ctx, r.still(sw))
 			sw.Executed = set.Line()
 			if wire.Alive(err) {
-				return fmt.Errorf("%w; try again when the source has finished its commits. %s", err, fleet.ForceAdvice)
+				return withWriteAdvice(err)
 			}
 			if err != nil {
 				return err

@@ -59,3 +59,12 @@ func (s *Statement) Type() string {
 	}
 	return strings.Join(words, " ")
 }
+
+// Unwrapped returns the text without MariaDB's prefix SET STATEMENT … FOR.
+func (s *Statement) Unwrapped() string {
+	p, at := s.parser(headTokens), 0
+	for p.Accept("SET STATEMENT") && p.skipTo("FOR") != "" {
+		at = p.Tokens[p.At-1].End
+	}
+	return s.Text[at:]
+}
