@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -11,6 +12,9 @@ import (
 // progressTable has a row for each script with batches. Each batch updates that row in its own transaction, so
 // it runs once. The rows alone cannot tell: the application may have deleted a restored row again.
 const progressTable = "kingbus_undo"
+
+// maxOverrun is how many row changes a batch takes beyond Request.Batch to keep those of a row together.
+const maxOverrun = 10_000
 
 // batch is the state of a script for Request.Batch.
 type batch struct {
@@ -71,7 +75,8 @@ func (b *batch) remember(round int) []string {
 }
 
 // nextInBatch counts a change, and first commits the batch if it is full. A batch ends inside a transaction only
-// if that transaction fills it alone, and never between a child row and its parent.
+// if that transaction fills it alone, and never between a child row and its parent. It also waits for the other
+// changes of its rows, up to maxOverrun.
 func (s *script) nextInBatch(ctx context.Context, transaction string) {
 	b := &s.batch
 	if transaction != b.transaction {
@@ -80,8 +85,13 @@ func (s *script) nextInBatch(ctx context.Context, transaction string) {
 			b.awaited = b.awaited[1:]
 		}
 	}
-	if len(b.awaited) == 0 && (b.own == 0 && b.rows >= s.req.Batch || b.own >= s.req.Batch) {
+	full := len(b.awaited) == 0 && (b.own == 0 && b.rows >= s.req.Batch || b.own >= s.req.Batch)
+	if open := s.histories.open > 0; full && (!open || b.rows-maxOverrun >= s.req.Batch) {
 		s.endTransaction(ctx)
+		if open {
+			s.err = cmp.Or(s.err, s.splitRows("the changes of some rows are too far apart for one batch",
+				"give --skip-changed instead of --batch"))
+		}
 		s.guard("COMMIT AND NO CHAIN NO RELEASE")
 		b.number, b.rows, b.own = b.number+1, 0, 0
 		s.startTransaction()

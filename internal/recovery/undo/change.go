@@ -58,7 +58,10 @@ type image struct {
 
 // reference is the value of the columns of a unique key or a foreign key.
 type reference struct {
-	token    token // 0 if a column is NULL
+	token token // 0 if a column is NULL
+	// similar is for a unique key. It is a guess: values probably share it if the server takes them for equal. So it
+	// may cause a refusal or separate two statements, but it must never decide whether a row is changed.
+	similar  token
 	literals []string
 }
 
@@ -106,6 +109,20 @@ func (c *change) keys() (before, after token) {
 		return 0, 0
 	}
 	return at(c.before.unique, c.shape.keyAt).token, at(c.after.unique, c.shape.keyAt).token
+}
+
+// keyValues returns the different values of the row's key in the images. Without a key, the whole row stands in.
+func (c *change) keyValues() (list []reference) {
+	for _, m := range [...]*image{&c.before, &c.after} {
+		r := reference{token: m.row, similar: m.row}
+		if c.shape.key != nil {
+			r = at(m.unique, c.shape.keyAt)
+		}
+		if r.token != 0 && (list == nil || list[0].token != r.token) {
+			list = append(list, r)
+		}
+	}
+	return list
 }
 
 // changesKeys reports whether an update changes the value of a unique key or a foreign key.

@@ -132,7 +132,10 @@ func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) er
 	if err != nil {
 		return err
 	}
-	return c.watcher.addChosen(record{s, e.Checksum, c.tx.Connection, c.txName(), e.Data, picks})
+	return c.watcher.addChosen(record{
+		shape: s, checksum: e.Checksum, connection: c.tx.Connection, transaction: c.txName(),
+		data: e.Data, picks: picks,
+	})
 }
 
 var (

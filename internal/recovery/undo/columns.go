@@ -21,15 +21,17 @@ type columnSet struct {
 	restored []int
 	// compared has the columns that must be as the update has left them: the identity, those that are restored,
 	// and those that share a key or a CHECK constraint with them. It is nil if the update is undone as a whole row.
-	compared  []int
-	digestSQL string // of compared
+	compared []int
+	// guarded is compared, and what older changes of the row compare. The script compares these columns.
+	guarded   []int
+	digestSQL string // of guarded
 }
 
 func (set *columnSet) hasStamps() bool { return len(set.written) > len(set.restored) }
 
 type setKey struct {
-	shape   *shape
-	written string // a bitmap
+	shape          *shape
+	written, older string // bitmaps
 }
 
 // byColumn reports whether the change is an update that is undone by column.
@@ -41,8 +43,8 @@ func differs(r *rows.Reader, column int) bool {
 	return before.Null != after.Null || !bytes.Equal(before.Raw, after.Raw)
 }
 
-// columnSet returns the set for the present update.
-func (d *decoder) columnSet(s *shape) *columnSet {
+// columnSet returns the set for the present update. older has the columns that older changes of its row compare.
+func (d *decoder) columnSet(s *shape, older []int) *columnSet {
 	const maxSets = 256
 	written := make([]int, 0, 16)
 	for _, i := range s.stored {
@@ -50,18 +52,18 @@ func (d *decoder) columnSet(s *shape) *columnSet {
 			written = append(written, i)
 		}
 	}
-	key := setKey{s, s.bitmap(written)}
+	key := setKey{s, s.bitmap(written), s.bitmap(older)}
 	if set := d.sets[key]; set != nil {
 		return set
 	}
 	if len(d.sets) == maxSets {
 		clear(d.sets)
 	}
-	d.sets[key] = s.newColumnSet(slices.Clone(written))
+	d.sets[key] = s.newColumnSet(slices.Clone(written), older)
 	return d.sets[key]
 }
 
-func (s *shape) newColumnSet(written []int) *columnSet {
+func (s *shape) newColumnSet(written, older []int) *columnSet {
 	set := &columnSet{written: written}
 	isWritten := func(i int) bool { return slices.Contains(written, i) }
 	if s.identity == nil || len(written) == 0 || slices.ContainsFunc(s.identity, isWritten) {
@@ -88,11 +90,15 @@ func (s *shape) newColumnSet(written []int) *columnSet {
 		set.restored = written // the statement has set them itself
 	}
 	for _, i := range s.stored {
-		if slices.Contains(related, i) || slices.Contains(set.restored, i) {
+		compared := slices.Contains(related, i) || slices.Contains(set.restored, i)
+		if compared {
 			set.compared = append(set.compared, i)
 		}
+		if compared || slices.Contains(older, i) && !isStamp(i) {
+			set.guarded = append(set.guarded, i)
+		}
 	}
-	set.digestSQL = s.digestExpression(set.compared)
+	set.digestSQL = s.digestExpression(set.guarded)
 	return set
 }
 
@@ -141,8 +147,8 @@ func (s *shape) bitmap(columns []int) string {
 // narrow sets the images and digests of the present update, which is undone by column.
 func (d *decoder) narrow(c *change) {
 	s, set, before, after := c.shape, c.columns, &d.reader.Before, &d.reader.After
-	c.after.raw, c.after.digest = d.pack(after, s.identity), d.digest(s, after, set.compared)
-	c.before.raw, c.before.digest = d.pack(before, set.restored), d.digest(s, before, set.compared)
+	c.after.raw, c.after.digest = d.pack(after, s.identity), d.digest(s, after, set.guarded)
+	c.before.raw, c.before.digest = d.pack(before, set.restored), d.digest(s, before, set.guarded)
 	if set.hasStamps() {
 		c.stamped = &stamped{d.digest(s, after, s.stored), d.pack(before, set.written)}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/charset"
 	"kingbus/internal/mysql/rows"
 )
 
@@ -26,6 +27,7 @@ type decoder struct {
 	reader         rows.Reader
 	changes        []change // of one event
 	sets           map[setKey]*columnSet
+	collations     map[string]*charset.Collation
 	err            error // of the present event
 
 	forms []byte
@@ -36,7 +38,7 @@ type decoder struct {
 }
 
 func (j *job) newDecoder() *decoder {
-	d := &decoder{job: j, tokens: true, sets: map[setKey]*columnSet{}}
+	d := &decoder{job: j, tokens: true, sets: map[setKey]*columnSet{}, collations: map[string]*charset.Collation{}}
 	d.reader.MaxInflated = j.maxEvent()
 	return d
 }
@@ -79,17 +81,17 @@ func (d *decoder) decode(r record) ([]change, error) {
 		} else {
 			d.changes[n].chosen, _ = r.shape.wants(&d.reader) // the collector has refused what is not known
 		}
-		d.fill(&d.changes[n])
+		d.fill(&d.changes[n], r.number)
 	}
 	return d.changes, d.err
 }
 
-// fill sets a change to the present row.
-func (d *decoder) fill(c *change) {
+// fill sets a change to the present row. record is record.number for a chosen change.
+func (d *decoder) fill(c *change, record uint64) {
 	s, r := c.shape, &d.reader
 	c.kind = r.Change
 	if c.kind == rows.Update && c.chosen {
-		c.columns = d.columnSet(s)
+		c.columns = d.columnSet(s, nil)
 	}
 	if c.kind != rows.Insert {
 		d.image(c, &c.before, &r.Before)
@@ -109,6 +111,9 @@ func (d *decoder) fill(c *change) {
 	written := s.stored
 	if c.byColumn() {
 		written = c.columns.written
+		if more := d.histories.olderColumns(c, record); more != nil {
+			c.columns = d.columnSet(s, more)
+		}
 		d.narrow(c)
 	}
 	if d.req.PlainSQL && c.kind != rows.Insert {
@@ -127,11 +132,11 @@ func (d *decoder) image(c *change, out *image, m *rows.Image) {
 			out.digest = d.digest(s, m, s.stored)
 		}
 	}
-	refer := func(t token, columns []int, literals bool) reference {
-		if t == 0 || !literals {
-			return reference{token: t}
+	refer := func(r reference, columns []int, literals bool) reference {
+		if r.token != 0 && literals {
+			r.literals = d.literals(s, m, columns)
 		}
-		return reference{t, d.literals(s, m, columns)}
+		return r
 	}
 	if d.tokens && s.key == nil {
 		d.setForms(s, m, s.common)
@@ -139,14 +144,16 @@ func (d *decoder) image(c *change, out *image, m *rows.Image) {
 	}
 	if d.tokens || c.kind == rows.Update {
 		for i, columns := range s.unique {
-			out.unique = append(out.unique, refer(d.uniqueToken(s, m, i), columns, writes && d.req.SkipChanged))
+			out.unique = append(out.unique, refer(d.uniqueValue(s, m, i), columns, writes && d.req.SkipChanged))
 		}
 	}
 	for _, l := range s.parents {
-		out.parents = append(out.parents, refer(d.linkToken(s, m, l, tokenChild), l.columns, writes))
+		value := reference{token: d.linkToken(s, m, l, tokenChild)}
+		out.parents = append(out.parents, refer(value, l.columns, writes))
 	}
 	for _, l := range s.children {
-		out.children = append(out.children, refer(d.linkToken(s, m, l, tokenParent), l.columns, writes))
+		value := reference{token: d.linkToken(s, m, l, tokenParent)}
+		out.children = append(out.children, refer(value, l.columns, writes))
 	}
 }
 

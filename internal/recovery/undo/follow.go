@@ -28,9 +28,9 @@ const (
 		"give --skip-changed"
 )
 
-// follower is the part of the first pass for Request.IncludeLater. It follows the rows of the chosen changes by their
-// keys, and chooses each later change of them. That can give a row another key, which it then follows, too. From then
-// on, these changes are like all chosen ones, with the same refusals and the same search for conflicts.
+// follower is the part of the first pass for Request.IncludeLater. It follows the rows of the chosen changes by the
+// bytes of their keys, and chooses each later change of them. That can give a row another key, which it then follows,
+// too. From then on, these changes are like all chosen ones, with the same refusals and the same search for conflicts.
 type follower struct {
 	*decoder
 	keys map[token]bool

@@ -10,6 +10,30 @@ import (
 )
 
 // group has the members of a round that one statement can undo.
+//
+// This round undoes `UPDATE u SET email = 'x' WHERE id < 3` with Request.SkipChanged. Its only group has the row 2
+// in the bit 1, and the row 1 in the bit 2. DIGEST stands for the digest of id and email. The guards for the order of
+// the packets are left out. The files testdata/*.golden have whole scripts.
+//
+//	SET @kingbus_skip = 0, @kingbus_key = 0, …;
+//	-- Lock the rows, and skip those that are not as the mistake has left them.
+//	SET @kingbus_skip = @kingbus_skip | 3 & ~(SELECT BIT_OR(CASE DIGEST WHEN 3808… THEN 1 WHEN 9157… THEN 2
+//	    ELSE 0 END) FROM u WHERE @kingbus_todo AND id IN (2,1) FOR UPDATE);
+//	-- A probe: skip those whose old email another row has taken.
+//	SET @kingbus_key = @kingbus_key | ~@kingbus_skip & (SELECT BIT_OR(IF(email='bo' AND NOT (id=2),1,0)|
+//	    IF(email='ann' AND NOT (id=1),2,0)) FROM u WHERE @kingbus_todo AND email IN ('bo','ann') LOCK IN SHARE MODE);
+//	SET @kingbus_skip = @kingbus_skip | @kingbus_key;
+//	SET @kingbus_do = @kingbus_todo & 3 & ~@kingbus_skip;
+//	-- Undo both with one statement, or else each with its own. choice.go explains the conditions.
+//	BINLOG "…"   -- if @kingbus_do = 3
+//	SET @kingbus_each = IF(@kingbus_do = 3, 0, @kingbus_do);
+//	BINLOG "…"   -- if @kingbus_each&1
+//	BINLOG "…"   -- if @kingbus_each&2
+//	SELECT 'skipped', … WHERE @kingbus_skip>>n&1;
+//	-- Fail unless the undone rows have their old values.
+//	SET @kingbus_back = (SELECT BIT_OR(CASE DIGEST WHEN 7941… THEN 1 WHEN 1022… THEN 2 ELSE 0 END) FROM u …);
+//	SET sql_mode = IF(@kingbus_do & ~@kingbus_back = 0, @@sql_mode, 'kingbus undo: NOTHING IS CHANGED: …');
+//	SET @kingbus_skipped = @kingbus_skipped + BIT_COUNT(@kingbus_skip), …;
 type group struct {
 	shape   *shape
 	members []*member

@@ -19,11 +19,14 @@ type later struct {
 	// limit is the most entries of counts. Once it is reached, full is set, and only these tokens are counted.
 	limit int
 	full  bool
+	// done counts the chosen changes so far.
+	done uint64
 }
 
 type count struct {
 	added int64
 	by    string // the oldest of the transactions
+	at    uint64 // later.done at that transaction
 }
 
 // need is a condition for undoing a change.
@@ -44,6 +47,10 @@ const (
 	whyKey     = "its unique key was used again"
 	whyChild   = "a child row was added"
 	whyParent  = "its parent row was removed"
+	whyLost    = "its parent row is not restored"
+	whyRow     = "another change of this row cannot be undone"
+	// whySimilar is a guess, so it only causes a refusal. A script that skips rows asks the server instead.
+	whySimilar = "its unique key may have been used again in another spelling"
 )
 
 // The script sees only the present rows. So it cannot tell a later change from a row that was an orphan before.
@@ -82,8 +89,8 @@ func (c *change) needs(list []need) []need {
 		list = append(list, need{token: r.token.as(tokenChild), why: whyChild})
 	}
 	for _, r := range only(c.before.parents, c.after.parents) {
-		list = append(list, need{token: r.token.as(tokenParent), present: true, why: whyParent},
-			need{token: r.token.as(tokenLost), why: whyParent})
+		list = append(list, need{token: r.token.as(tokenLost), why: whyLost},
+			need{token: r.token.as(tokenParent), present: true, why: whyParent})
 	}
 	for i, r := range only(c.after.parents, nil) {
 		l := c.shape.parents[i]
@@ -91,6 +98,11 @@ func (c *change) needs(list []need) []need {
 			// A row that has moved to a different parent is not affected.
 			list = append(list,
 				need{token: r.token.as(tokenCascade), why: whyParent, unless: after.column(l.columns[0])})
+		}
+	}
+	for _, r := range only(c.before.unique, c.after.unique) {
+		if r.similar != r.token {
+			list = append(list, need{token: r.similar, why: whySimilar})
 		}
 	}
 	return list
@@ -111,6 +123,9 @@ func (c *change) effects(add func(token, int64)) {
 		} {
 			for _, r := range only(lists[0], lists[1]) {
 				add(r.token, side.sign)
+				if r.similar != r.token {
+					add(r.similar, side.sign)
+				}
 			}
 		}
 		if side.key != 0 {
@@ -155,6 +170,14 @@ func (l *later) conflict(needs []need) (why, by string) {
 	return why, by
 }
 
+// overwritten reports whether a change that stays has written what the needs compare, after so many chosen changes.
+func (l *later) overwritten(needs []need, since uint64) bool {
+	return slices.ContainsFunc(needs, func(n need) bool {
+		c, known := l.counts[n.token]
+		return known && n.token&0x7f <= tokenColumn && c.at >= since
+	})
+}
+
 func (l *later) has(mark token) bool {
 	_, known := l.counts[mark]
 	return known
@@ -176,6 +199,6 @@ func (l *later) add(t token, n int64, by string) {
 	case old.added+n == 0 && !l.full && !t.isMark():
 		delete(l.counts, t)
 	default:
-		l.counts[t] = count{old.added + n, by}
+		l.counts[t] = count{old.added + n, by, l.done}
 	}
 }

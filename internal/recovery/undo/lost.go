@@ -31,7 +31,7 @@ func (l *later) markLost(c *change, leftOut bool, by string) {
 				slices.ContainsFunc(c.columns.restored, func(i int) bool { return l.counts[key.column(i)].added != 0 })
 		}
 		if t = t.as(tokenLost); leftOut && lost && l.watched.has(t) {
-			l.counts[t] = count{1, by}
+			l.counts[t] = count{added: 1, by: by}
 		} else {
 			delete(l.counts, t)
 		}
@@ -40,7 +40,6 @@ func (l *later) markLost(c *change, leftOut bool, by string) {
 
 // addLinks adds a change to links and held.
 func (s *survey) addLinks(c *change) {
-	text := func(column int) bool { return c.shape.def.Columns[column].Collation != "" }
 	for _, t := range c.restoredParents() {
 		s.links.add(t)
 	}
@@ -49,7 +48,7 @@ func (s *survey) addLinks(c *change) {
 	}
 	for i, r := range only(c.after.children, c.before.children) {
 		s.held.add(r.token)
-		if slices.ContainsFunc(c.shape.children[i].columns, text) { // the collation may make both values equal
+		if slices.ContainsFunc(c.shape.children[i].columns, c.shape.isText) { // the server may take both for equal
 			s.held.add(at(c.before.children, i).token)
 		}
 	}

@@ -24,6 +24,8 @@ type record struct {
 	data        []byte
 	// picks has the follower's decision about each row. Without any, the filter for values decides.
 	picks []byte
+	// number is not stored. job.records counts the records from the newest one, which is 1.
+	number uint64
 }
 
 func (j *job) store(r record) error {
@@ -53,7 +55,7 @@ func (j *job) records(ctx context.Context, each func(record) error) error {
 	var r record
 	return j.spool.backwards(ctx, func(b []byte) error {
 		in := binlog.Reader{Rest: b}
-		r.shape = nil
+		r.shape, r.number = nil, r.number+1
 		if number := in.Uint(2); number > 0 {
 			r.shape = j.shapes[number-1]
 		}

@@ -17,11 +17,9 @@ const maxSamples, maxSplit = 3, 5
 // reverser is the last pass.
 type reverser struct {
 	*decoder
+	*judge
 	record record // the present event
-	needs  []need
-	later  later
 	script *script
-	done   uint64
 	// undoes and leaves say what has happened to the changes of the present transaction.
 	undoes, leaves bool
 	split          []string
@@ -32,7 +30,6 @@ type reverser struct {
 
 func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
 	r := &reverser{decoder: j.newDecoder()}
-	r.later = later{watched: j.watched, counts: map[token]count{}, limit: j.memory.maxEntries()}
 	r.tokens, r.writes = j.others || j.req.SkipChanged, true
 	if r.script, err = newScript(ctx, j, w); err != nil {
 		return err
@@ -40,6 +37,9 @@ func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
 	defer r.script.close()
 	if j.req.SkipChanged {
 		j.memory.stretch = stretchMemory
+	}
+	if r.judge, err = j.newJudge(ctx, &r.script.survey); err != nil {
+		return err
 	}
 	if err := j.records(ctx, func(rec record) error { return r.read(ctx, rec) }); err != nil {
 		return err
@@ -96,7 +96,7 @@ func (r *reverser) discarded() bool {
 
 // read handles a record of the spool.
 func (r *reverser) read(ctx context.Context, rec record) error {
-	if err := r.memory.reserve(rowCopies, len(r.later.counts)+len(r.script.survey.parents)); err != nil {
+	if err := r.memory.reserve(rowCopies, r.entries()); err != nil {
 		return err
 	}
 	if rec.shape == nil {
@@ -123,7 +123,7 @@ func (r *reverser) read(ctx context.Context, rec record) error {
 			return err
 		}
 	}
-	return r.report(Progress{PhaseWrite, r.done, r.rows})
+	return r.report(Progress{PhaseWrite, r.later.done, r.rows})
 }
 
 func (r *reverser) endTransaction() {
@@ -139,32 +139,23 @@ func (r *reverser) endTransaction() {
 
 // undo passes a change to the script, unless it stays.
 func (r *reverser) undo(ctx context.Context, c *change) error {
+	v := r.decide(c, r.record.transaction)
 	if !c.chosen {
-		r.later.stays(c, r.record.transaction)
 		return nil
 	}
-	r.done++
 	if r.plan.Transactions > 1 && len(r.req.Transactions) == 0 && r.inversion == nil && !c.later && !c.shape.cascaded {
 		r.census.add(c)
 	}
 	r.checkCascades(c)
-	var why, by string
-	if r.others {
-		r.needs = c.needs(r.needs[:0])
-		why, by = r.later.conflict(r.needs)
-	}
-	if why == "" {
+	if v.why == "" {
 		r.count(c)
 	} else {
-		r.leaveOut(c, why, by)
-	}
-	if r.others {
-		r.later.markLost(c, why != "", by)
+		r.leaveOut(c, v.why, v.by)
 	}
 	if r.discarded() {
 		return nil
 	}
-	return r.script.add(ctx, c, r.record.transaction, why)
+	return r.script.add(ctx, c, r.record.transaction, v)
 }
 
 // count adds a change that is undone to the plan.
@@ -197,7 +188,6 @@ func (r *reverser) count(c *change) {
 }
 
 func (r *reverser) leaveOut(c *change, why, by string) {
-	r.later.stays(c, by)
 	if t := c.shape.table; c.kind == rows.Update && t.key != nil && t.identity == nil && !r.leaves && !r.req.WholeRows {
 		r.warn("updates of %s are undone as whole rows, because of its keys or generated columns. So a later change "+
 			"of any column is a conflict. --plain-sql may avoid that", t)

@@ -18,6 +18,8 @@ import (
 //	@kingbus_back     the row has its old values. A counted group sets it only if it skips a change
 //	@kingbus_same     the whole row is as the change has left it
 //	@kingbus_each     the change is undone by a statement of its own
+//
+// The comment of group shows the SQL of a round.
 type round struct {
 	members []member
 	groups  []*group
@@ -37,10 +39,12 @@ type member struct {
 	bit         uint64
 	transaction string
 	why         string // it is left out, or ""
+	ties        ties
 }
 
-// add adds a change of a transaction. why is "" unless the change is left out.
-func (s *script) add(ctx context.Context, c *change, transaction, why string) error {
+// add adds a change of a transaction.
+func (s *script) add(ctx context.Context, c *change, transaction string, v verdict) error {
+	why := v.why
 	if s.req.Batch > 0 {
 		s.nextInBatch(ctx, transaction)
 	}
@@ -56,7 +60,8 @@ func (s *script) add(ctx context.Context, c *change, transaction, why string) er
 		s.addToStep(c)
 	}
 	if decided || s.req.SkipChanged {
-		s.addToRound(member{change: *c, transaction: transaction, why: why}, decided && why == "")
+		m := member{change: *c, transaction: transaction, why: why, ties: s.histories.pass(c, v)}
+		s.addToRound(m, decided && why == "")
 	}
 	if s.req.SkipChanged {
 		s.survey.count(c, -1)
@@ -67,7 +72,8 @@ func (s *script) add(ctx context.Context, c *change, transaction, why string) er
 func (s *script) addToRound(m member, decided bool) {
 	r, size := &s.round, m.size()
 	own, foreign := m.dependencies()
-	depends := decided && slices.ContainsFunc(foreign, func(t token) bool { return r.touched[t] })
+	touched := func(t token) bool { return r.touched[t] }
+	depends := (decided || m.ties.newer != nil) && slices.ContainsFunc(foreign, touched)
 	full := len(r.members) == roundRows || r.bytes+size > stepBytes
 	if depends || full && (len(s.stretch.rounds) == stretchRounds-1 || !s.holdRound()) {
 		s.flushRound()
@@ -92,7 +98,7 @@ func (s *script) addToRound(m member, decided bool) {
 func (c *change) dependencies() (own, foreign []token) {
 	for _, m := range []*image{&c.before, &c.after} {
 		for _, r := range only(m.unique, nil) {
-			own, foreign = append(own, r.token), append(foreign, r.token)
+			own, foreign = append(own, r.similar), append(foreign, r.similar)
 		}
 		for i, r := range only(m.parents, nil) {
 			if c.shape.parents[i].circular() {
@@ -158,6 +164,7 @@ func (s *script) writeRound(r *round) {
 			s.pending = slices.Concat(s.pending, s.batch.remember(s.packets), lost)
 		}
 		s.pending = append(s.pending, "SET "+marks+"@kingbus_skip = @kingbus_skip & @kingbus_todo", s.tally(r))
+		s.pending = append(s.pending, r.findHalfRows()...)
 		if !r.reported {
 			s.writeIf(nil, "@kingbus_skip", func() { s.write([]string{r.report()}, nil) })
 		}
@@ -173,12 +180,14 @@ func (s *script) chains(r *round) (inherited, marks string) {
 	var reads, writes strings.Builder
 	for _, g := range r.groups {
 		for _, m := range g.members {
-			before, after := m.keys()
-			for _, key := range slices.Compact([]token{before, after}) {
-				if s.survey.repeated.has(key) {
-					fmt.Fprintf(&reads, "|IF(@kingbus_%x=@kingbus_run,%d,0)", key, m.bit)
-					fmt.Fprintf(&writes, "@kingbus_%x=IF(@kingbus_skip&%d,@kingbus_run,0),", key, m.bit)
+			for _, key := range m.keyValues() {
+				if s.survey.repeated.has(key.similar) {
+					fmt.Fprintf(&reads, "|IF(@kingbus_%x=@kingbus_run,%d,0)", key.token, m.bit)
+					fmt.Fprintf(&writes, "@kingbus_%x=IF(@kingbus_skip&%d,@kingbus_run,0),", key.token, m.bit)
 				}
+			}
+			if m.ties.older != nil {
+				fmt.Fprintf(&reads, "|IF(FIND_IN_SET(%d,@kingbus_leave),%d,0)", m.ties.row, m.bit)
 			}
 		}
 	}

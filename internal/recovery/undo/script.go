@@ -257,6 +257,9 @@ func (s *script) prologue() {
 		// Ctrl-C sends KILL QUERY. Between two statements, that has no effect, or leaves the client waiting.
 		"SELECT CONCAT('started. "+started+". "+
 			"To stop, do not press Ctrl-C, but run KILL ', CONNECTION_ID()) AS `kingbus undo`")
+	if s.histories.guards() {
+		s.run("SET @kingbus_half = NULL")
+	}
 	// SUPER would let the script write an errant transaction on a replica. MariaDB 12 shows OFF instead of 0.
 	s.run(
 		s.require("CAST(@@read_only AS CHAR) IN ('0', 'OFF')",
@@ -402,6 +405,9 @@ func (t *total) added() string {
 func (s *script) endTransaction(ctx context.Context) {
 	s.flush()
 	s.flushRound()
+	if s.histories.guards() {
+		s.refuseHalfRows()
+	}
 	for _, t := range s.chosen {
 		if sum := s.totals[t]; sum != nil {
 			s.guard(sum.measure("new"), s.require(sum.added(), changedMessage(t)))

@@ -63,7 +63,7 @@ func (s *script) addToStep(c *change) {
 	if c.scanned() && !s.req.PlainSQL {
 		s.step.removed[c.after.digest], s.step.written[c.before.digest] = true, true
 		for _, r := range only(c.after.unique, c.before.unique) {
-			s.step.freed[r.token] = true
+			s.step.freed[r.similar] = true
 		}
 	}
 	for i, r := range only(c.after.children, c.before.children) {
@@ -130,7 +130,7 @@ func (s *step) excludes(c *change) bool {
 		return true
 	}
 	// That scan also changes the rows in the table's order, so a unique value may not be free yet.
-	if c.scanned() && slices.ContainsFunc(c.before.unique, func(r reference) bool { return s.freed[r.token] }) {
+	if c.scanned() && slices.ContainsFunc(c.before.unique, func(r reference) bool { return s.freed[r.similar] }) {
 		return true
 	}
 	// A replica of MariaDB can miss a row without a key after an insert into its table in the same statement.
@@ -286,6 +286,9 @@ func (s *script) linkMessage(format string, args ...any) string {
 	message := fmt.Sprintf(format, args...)
 	if s.inversion != nil {
 		return message
+	}
+	if s.req.SkipChanged { // the command can leave out what the script cannot skip
+		return message + ". Run kingbus undo again or see --allow-orphans"
 	}
 	return message + ". See --allow-orphans"
 }

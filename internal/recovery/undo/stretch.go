@@ -139,8 +139,8 @@ func (s *shape) noneHas(unique int, values [][]string) (list []string) {
 // unmarked returns the conditions that no mark of chains or lostMarks concerns a deleted row.
 func (s *script) unmarked(m *member) (list []string) {
 	marks := slices.DeleteFunc(m.restoredParents(), func(t token) bool { return !s.survey.joins(t) })
-	if key, _ := m.keys(); s.survey.repeated.has(key) {
-		marks = append(marks, key)
+	if key := m.keyValues()[0]; s.survey.repeated.has(key.similar) {
+		marks = append(marks, key.token)
 	}
 	for _, t := range marks {
 		list = append(list, fmt.Sprintf("NOT (@kingbus_%x<=>@kingbus_run)", t))

@@ -8,7 +8,7 @@ import (
 
 // survey has what a script that skips rows must know about the changes that it has not written yet.
 type survey struct {
-	// repeated has the keys of the rows with several chosen changes.
+	// repeated has the keys of the rows with several chosen changes, by reference.similar.
 	repeated filter
 	// parents counts the changes that bring back a value of a parent table, for those that can follow their
 	// children in the script.
@@ -24,25 +24,32 @@ func (j *job) newSurvey(ctx context.Context) (survey, error) {
 		s.links, s.held = j.memory.newFilter(j.rows), j.memory.newFilter(j.rows)
 	}
 	seen, d := make(filter, len(s.repeated)), j.newDecoder()
+	repeats := false
 	visit := func(c *change) {
-		before, after := c.keys()
-		for _, key := range []token{before, after} {
-			if seen.has(key) {
-				s.repeated.add(key)
+		keys := c.keyValues()
+		for _, key := range keys {
+			if seen.has(key.similar) {
+				s.repeated.add(key.similar)
+				repeats = true
 			}
 		}
-		seen.add(before)
-		seen.add(after)
+		for _, key := range keys {
+			seen.add(key.similar)
+		}
 		s.addLinks(c)
 		// Without room, the script skips and reports a child that precedes its parent.
 		if len(s.parents) < j.memory.maxEntries() {
 			s.count(c, +1)
 		}
 	}
-	return s, j.records(ctx, func(r record) error {
+	err := j.records(ctx, func(r record) error {
 		d.eachChosen(r, visit)
 		return nil
 	})
+	if err == nil && repeats {
+		err = j.findHistories(ctx, s.repeated)
+	}
+	return s, err
 }
 
 // count adds a change to parents, or removes it.

@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 	"math/bits"
+	"slices"
 	"strings"
 
+	"kingbus/internal/mysql/charset"
 	"kingbus/internal/mysql/rows"
 )
 
@@ -45,29 +47,51 @@ func (d *decoder) tokenOf(kind int, owner ...string) token {
 	return token(maphash.Bytes(d.seed, d.forms)).as(kind)
 }
 
-// uniqueToken returns the value of the nth unique key, or 0 for NULL. Texts that differ only in case or in
-// trailing spaces have the same token if their collation ignores that.
+// uniqueToken returns the value of the nth unique key, or 0 for NULL. Only equal bytes have the same token.
 func (d *decoder) uniqueToken(s *shape, m *rows.Image, n int) token {
 	d.forms = d.forms[:0]
 	for _, i := range s.unique[n] {
-		cell, collation := m.Cell(i), s.def.Columns[i].Collation
+		cell := m.Cell(i)
 		if cell.Null || cell.Absent {
 			return 0
 		}
-		if collation == "" {
-			d.forms = append(d.forms, cell.Raw...)
-			continue
-		}
-		text := s.layout.Columns[i].Value(cell).Text
-		if !strings.Contains(collation, "_0900_") && !strings.Contains(collation, "_nopad_") {
-			text = strings.TrimRight(text, " ")
-		}
-		if strings.HasSuffix(collation, "_ci") {
-			text = strings.ToLower(text)
-		}
-		d.forms = append(binary.AppendUvarint(d.forms, uint64(len(text))), text...)
+		d.forms = append(d.forms, cell.Raw...)
 	}
 	return d.tokenOf(tokenUnique+n, s.Schema, s.Table)
+}
+
+// uniqueValue returns the value of the nth unique key with both of its tokens.
+func (d *decoder) uniqueValue(s *shape, m *rows.Image, n int) reference {
+	exact := d.uniqueToken(s, m, n)
+	if exact == 0 || !slices.ContainsFunc(s.unique[n], s.isText) {
+		return reference{token: exact, similar: exact}
+	}
+	d.forms = d.forms[:0]
+	for _, i := range s.unique[n] {
+		if !s.isText(i) {
+			d.forms = append(d.forms, m.Cell(i).Raw...)
+			continue
+		}
+		text := d.guessWeights(s.def.Columns[i].Collation, s.layout.Columns[i].Value(m.Cell(i)).Text)
+		d.forms = append(binary.AppendUvarint(d.forms, uint64(len(text))), text...)
+	}
+	return reference{token: exact, similar: d.tokenOf(tokenUnique+n, s.Schema, s.Table, "similar")}
+}
+
+func (t *table) isText(column int) bool { return t.def.Columns[column].Collation != "" }
+
+// guessWeights returns a form that texts probably share if a collation takes them for equal.
+func (d *decoder) guessWeights(name, text string) string {
+	c := d.collations[name]
+	if c == nil {
+		c = charset.NewCollation(name)
+		d.collations[name] = c
+	}
+	key := c.Key(text)
+	if !key.Equates && strings.HasSuffix(name, "_ci") {
+		return c.Outlines(text)[0]
+	}
+	return key.Weights
 }
 
 // linkToken returns the value of a foreign key, or 0 for NULL.

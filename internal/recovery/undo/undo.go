@@ -7,7 +7,8 @@
 //	collector  reads from the first of them to the end of the binlog, and refuses what has no inverse
 //	watcher    sums up what other transactions have done to the same rows
 //	follower   chooses the later changes of those rows too, on request
-//	reverser   reads the file backwards, finds rows that were changed later, and passes on the others
+//	judge      decides which changes are left out because of later ones, and keeps those of a row together
+//	reverser   reads the file backwards, and passes each change with that decision to the script and the plan
 //	script     groups rows into steps, rounds and stretches, and puts guards around them
 //
 // A guard locks rows, and compares their digests with those of the row images: before their change, and again
@@ -177,8 +178,9 @@ type job struct {
 	namer  *search.Namer   // knows the DDL from there on; nil until it is needed
 	copier *copier         // nil without Request.NewTable
 
-	follower *follower // nil without Request.IncludeLater
-	defined  uint64    // counts the calls of Define
+	follower  *follower // nil without Request.IncludeLater
+	histories histories // empty without Request.SkipChanged
+	defined   uint64    // counts the calls of Define
 
 	// restorable says that `kingbus restore` can reach that transaction. It needs GTIDs, and a node or an archive.
 	restorable bool

@@ -72,10 +72,10 @@ func (w *watcher) addOther(ctx context.Context, s *shape, e *scan.Event, by func
 			continue
 		}
 		c := change{origin: from}
-		w.fill(&c)
+		w.fill(&c, 0)
 		c.effects(func(t token, n int64) {
 			if w.err == nil && w.watched.has(t) {
-				w.current[t] = count{w.current[t].added + n, by()}
+				w.current[t] = count{added: w.current[t].added + n, by: by()}
 			}
 		})
 	}
@@ -98,6 +98,9 @@ func (w *watcher) concerns(s *shape, m *rows.Image) bool {
 	for i, columns := range s.unique {
 		if s.chosen && (i == s.keyAt && m == &r.Before || changes(columns)) {
 			if t := w.uniqueToken(s, m, i); w.watched.has(t) || w.watched.has(t.as(tokenWritten)) {
+				return true
+			}
+			if changes(columns) && w.watched.has(w.uniqueValue(s, m, i).similar) {
 				return true
 			}
 		}
@@ -130,7 +133,7 @@ func (w *watcher) end(committed bool) error {
 		if old.added == 0 && !t.isMark() {
 			old.by = ""
 		}
-		w.settled[t] = count{old.added + c.added, cmp.Or(old.by, c.by)}
+		w.settled[t] = count{added: old.added + c.added, by: cmp.Or(old.by, c.by)}
 	}
 	w.current = map[token]count{}
 	return nil

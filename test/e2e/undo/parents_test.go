@@ -56,6 +56,9 @@ func (s *site) testParents(t *testing.T) {
 		e.write("DROP TABLE kingbus_undo")
 		e.wantRows(want)
 	})
+	if s.logsCascades() {
+		s.testCycle(t)
+	}
 	s.example(t, "children without a key", setup+"ALTER TABLE items DROP PRIMARY KEY", func(e *example) {
 		args := c.args(e.write(deletes), "--skip-changed")
 		script := e.script(e.T, args...)
@@ -71,6 +74,26 @@ func (s *site) testParents(t *testing.T) {
 		names(e.T, e.run(e.T, c, script), "a new foreign key")
 		e.wantRows(all)
 	})
+}
+
+// testCycle: a row does not come back before the script finds that it must skip the parent of that row.
+func (s *site) testCycle(t *testing.T) {
+	setup := "SET foreign_key_checks = 0;"
+	for table, parent := range map[string]string{"a": "c", "b": "a", "c": "b"} {
+		setup += "CREATE TABLE " + table + " (id INT PRIMARY KEY, up INT, FOREIGN KEY (up) REFERENCES " + parent +
+			" (id) ON DELETE CASCADE); INSERT INTO " + table + " VALUES (1, 1), (2, 2);"
+	}
+	for reused, want := range map[string]string{
+		"a": "a 1 NULL; a 2 2; b 2 2; c 2 2", "b": "a 2 2; b 1 NULL; b 2 2; c 2 2",
+		"c": "a 2 2; b 2 2; c 1 NULL; c 2 2",
+	} {
+		s.example(t, "a cycle with a new row in "+reused, setup, func(e *example) {
+			args := append(gtids(e.write("DELETE FROM a")), "--skip-changed")
+			e.write("INSERT INTO " + reused + " VALUES (1, NULL)")
+			e.apply(e.T, client{via: viaStdin}, e.script(e.T, args...))
+			e.wantRows(want)
+		})
+	}
 }
 
 // testOrphans: a row that had no parent before the mistake gets a true reason, and a way back.

@@ -39,10 +39,10 @@ those changes, because they may be somebody's good work. Other rows that the lat
 have changed stay as they are.
 
 For a table that is in use, give --skip-changed. The script then skips the rows with conflicts,
-and prints them with their old and new values. With --batch, it also commits in small
-transactions, to keep locks short. It records the finished batches in a new table, kingbus_undo,
-beside the first table that it changes. So you can run it again to continue after an
-interruption.
+and prints them with their old and new values. It undoes all changes of a row, or none. With
+--batch, it also commits in small transactions, to keep locks short. It records the finished
+batches in a new table, kingbus_undo, beside the first table that it changes. So you can run it
+again to continue after an interruption.
 
 ` + restoreCascadesHelp + `
 
