@@ -5,10 +5,13 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/health"
+	"kingbus/internal/storage/archive/backups"
 )
 
 func (s *Server) acceptedFindings(*http.Request) (health.Accepted, error) {
@@ -18,6 +21,9 @@ func (s *Server) acceptedFindings(*http.Request) (health.Accepted, error) {
 func (s *Server) acceptFinding(
 	ctx context.Context, _ *http.Request, ask api.AcceptFinding,
 ) (health.Findings, string, error) {
+	if ask.ID == check.BackupTestFailed {
+		return s.acceptDrifts(ctx, ask.Server)
+	}
 	servers, err := s.inspect(ctx)
 	if err != nil {
 		return nil, "", err
@@ -44,6 +50,42 @@ func (s *Server) acceptFinding(
 		return nil, "", cmp.Or(fixed, error(&failure{api.CodeNotFound, none, "`kingbus check` shows the findings"}))
 	}
 	return found, "accept the finding " + ask.ID, s.cfg.Servers.Accept(ctx, found)
+}
+
+// acceptDrifts accepts that the rows of a server have differed in a backup test. "" stands for all such servers.
+func (s *Server) acceptDrifts(ctx context.Context, name string) (found health.Findings, _ string, _ error) {
+	st := s.cfg.Status()
+	var named []backups.Drifted
+	if st.Archive != nil && st.Archive.Backups != nil {
+		named = slices.DeleteFunc(slices.Clone(st.Archive.Backups.Drifted), func(d backups.Drifted) bool {
+			return name != "" && name != d.Managed && name != d.Server
+		})
+	}
+	if len(named) == 0 {
+		return nil, "", NewError(api.CodeNotFound,
+			fmt.Sprintf("%.80s has no finding backup_test_failed that can be accepted", cmp.Or(name, "the cluster")),
+			"only different rows of a replica can be accepted. `kingbus check` shows the findings")
+	}
+	if st.Cluster.Format < formats.Drifts {
+		return nil, "", NewError(api.CodeConflict,
+			fmt.Sprintf("this acceptance needs data format %d", formats.Drifts), formats.Finish+", and try again")
+	}
+	for _, d := range named {
+		shown := func(stored backups.Drift) bool { return stored.Found.Equal(d.Found) }
+		ended, err := s.cfg.Servers.EndDrifts(ctx, shown, backups.DriftAccepted)
+		if err != nil {
+			return nil, "", err
+		}
+		if len(ended) == 0 {
+			return nil, "", NewError(api.CodeConflict,
+				"the finding has just ended, or the leader has not stored it yet", "see `kingbus check`, and try again")
+		}
+		found = append(found, health.Finding{
+			ID: "backup_test_failed", Server: cmp.Or(d.Managed, d.Server), Acceptable: true, Accepted: true,
+			Text: "its rows have differed in a backup test. Its backups until now keep a doubt, so make a new one",
+		})
+	}
+	return found, "accept the finding " + check.BackupTestFailed, nil
 }
 
 // removeMark removes the mark of one partial replica. It needs the name, because that cannot be revoked.

@@ -32,6 +32,6 @@ func (m *scrape) backups() {
 		"Time from which the backups restore each moment up to the end of the archive; 0 if none reaches it.", from)
 	each(s.Any(), "backup_proven_timestamp_seconds",
 		"End of the last test of a backup that has passed; 0 if there is none.", unix(s.Proven))
-	each(s.Any(), "backup_test_failed", "1 if the last test of a backup has failed.", truth(s.Failed()))
+	each(s.Any(), "backup_test_failed", "1 while the cluster has the finding backup_test_failed.", truth(s.Failed()))
 	each(passed, "backup_test_restore_seconds", "Duration of the restore in the last test, if it has passed.", took)
 }

@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/storage/archive/backups"
 )
 
 // Servers manages the MySQL servers for the API.
@@ -39,6 +40,7 @@ type Servers interface {
 	PlanRebuild(ctx context.Context, name string) (rejoin.Rebuild, error)
 	Accepted() health.Accepted
 	Accept(ctx context.Context, findings health.Findings) error
+	EndDrifts(ctx context.Context, matches func(backups.Drift) bool, how backups.DriftEnd) (backups.Drifts, error)
 	Revoke(ctx context.Context, id string) error
 	WriteSurplus(ctx context.Context, name string, w io.Writer) error
 	DryRun(ctx context.Context, want roster.Switch) (roster.Switch, error)

@@ -1,16 +1,23 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/storage/archive/backups"
 )
 
+// BackupTestFailed is the code of the finding about a failed test.
+const BackupTestFailed = "backup_test_failed"
+
 // backups adds what is wrong with the backups in the archive. A cluster without any gets a finding only for
-// a failed attempt or for vanished backups, because it may have other backups.
-func (f *findings) backups(s *backups.Summary) {
+// a failed attempt or for vanished backups, because it may have other backups. source is the address of the source.
+func (f *findings) backups(s *backups.Summary, source string) {
 	about := func(found health.Finding) health.Finding {
 		found.Goals, found.About = goals(health.Recovery), health.AboutArchive
 		return found
@@ -42,7 +49,11 @@ func (f *findings) backups(s *backups.Summary) {
 			Text: "no backup reaches the present. The newest is " + s.Limit,
 		}))
 	}
-	if s.Failed() {
+	for _, d := range s.Drifted {
+		f.block(about(drifted(d, source)))
+	}
+	explained := len(s.Drifted) > 0 && (s.Test == nil || s.Test.Passed() || s.Test.Differs())
+	if s.Failed() && !explained {
 		failed := test
 		if s.Test.CatchUp { // the usual test does not open that backup
 			failed = "`kingbus backup test --backup " + s.Test.Backup + "`"
@@ -53,7 +64,7 @@ func (f *findings) backups(s *backups.Summary) {
 				". Retention keeps the last proven backup and all binlog after it",
 			Next: "the output of " + failed + " has the cause. Fix it, " + create + ", and test again",
 		}))
-	} else if s.Untested {
+	} else if s.Untested && !s.Failed() {
 		f.warn(about(health.Finding{
 			ID: "backup_untested", Brief: "backups are not tested", Next: "run " + test + " on the backup machine",
 			Text: "no test of a backup has passed within the time of backup-overdue. Retention keeps the last " +
@@ -81,4 +92,37 @@ func (f *findings) backups(s *backups.Summary) {
 			Next: "`kingbus backup list` names the key: add it to --archive-identity-file",
 		}))
 	}
+}
+
+// drifted returns the finding for a server whose rows have differed in a test. A backup of the source comes first,
+// because it is what later tests compare the server with, and what a MariaDB is rebuilt from.
+func drifted(d backups.Drifted, source string) health.Finding {
+	name := cmp.Or(d.Managed, d.Server)
+	who, again := name, "`kingbus backup create --from "+input.Shell(d.Server)+"`"
+	if d.Server == backups.Handed {
+		who, again = "the server that --from-dir copies", "a new backup of it"
+	}
+	f := health.Finding{
+		ID: "backup_test_failed", Server: name, Brief: "backup test failed", Acceptable: true,
+		Text: "the test of " + d.Found.UTC().Format(time.DateTime) + " UTC found different rows in a backup of " + who +
+			", so its backups since then have a doubt. Retention keeps the last good backup and all binlog after it",
+	}
+	accept := "`" + f.AcceptCommand() + "`"
+	f.Next = "the output of `kingbus backup test` names the tables. "
+	if d.Source {
+		f.Next += "That server is the source now, so check these rows with your application. Then run " + accept
+		return f
+	}
+	f.Next += "First run `kingbus backup create --from " + input.Shell(cmp.Or(source, "SOURCE")) +
+		"`. If the rows of " + who + " are wrong, replace its data"
+	switch {
+	case d.Managed == "":
+	case strings.HasPrefix(d.UUID, instance.MariaUUID("")):
+		f.Next += " as in docs/errant-transactions.md"
+	default:
+		f.Next += " with `kingbus server rejoin " + input.Shell(name) + " --rebuild --force-copy`"
+	}
+	f.Next += ". Then " + again + " and `kingbus backup test` compare it with the source. If the difference is " +
+		"intended, run " + accept + " instead"
+	return f
 }

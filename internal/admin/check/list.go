@@ -336,7 +336,7 @@ func (f *findings) recovery(c Cluster) {
 		})
 	}
 	f.access(a)
-	f.backups(a.Backups)
+	f.backups(a.Backups, c.Source)
 	if e := a.Expiring; e != nil {
 		f.warn(health.Finding{
 			ID: "archive_expiring", Goals: recovery, About: health.AboutArchive, Brief: "files expire soon",

@@ -114,7 +114,7 @@ func (t topology) backup(listed inspect.ListedBackup) backup {
 	switch tested := len(b.Results) > 0; {
 	case tested && !b.Results[0].Passed(), b.Restores.From.IsZero() && !b.Alone:
 		b.Level = bad
-	case b.Limited():
+	case b.Limited(), len(b.Doubts) > 0:
 		b.Level = warn
 	case tested, b.Tested == backups.TestPassed:
 		b.Level = good

@@ -140,6 +140,7 @@ func settings() []Record {
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
 		{Setting, NeedsKey, 8, nil, "when the source has got tablespaces or plugins that stop the replay of a backup"},
 		{Setting, StopsKey, 9, nil, "the statements and incidents in the binlog that stop the replay of a backup"},
+		{Setting, DriftsKey, Drifts, nil, "the servers whose rows have differed in a backup test, and until when"},
 		{Setting, "password/", 7, nil, "the present and the next password from a rotation, by user"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
 		{Setting, TokenPrefix, 8, nil, "a [named token](../tokens.md) with the SHA-256 of its secret, by name"},
@@ -224,6 +225,12 @@ const NeedsKey = "replay-needs"
 // StopsKey is like NeedsKey, for what the binlog itself shows.
 const StopsKey = "replay-stops"
 
+// DriftsKey is the setting with the servers that have failed a backup test. The archive has a copy, for restores.
+const DriftsKey = "backup-drifts"
+
+// Drifts is the data format of DriftsKey, and of the role of a backup's server.
+const Drifts = 11
+
 func reports() []Record {
 	return []Record{
 		{
@@ -266,6 +273,7 @@ func reports() []Record {
 				"status.backups.proven_binlog": 10, "status.backups.untested_backups": 10,
 				"status.backups.test.catch_up": 10, "status.backups.gone": 10,
 				"status.backups.failed_backups": 10, "status.backups.failures": 10, "status.backups.suspects": 10,
+				"status.backups.drifted": Drifts, "status.backups.settled": Drifts,
 				"status.incomplete": 7, "status.upkeep": 7, "own.retention.long_term": LongTerm,
 			},
 			"the status of the archive, and the node's own settings for it",
@@ -359,7 +367,9 @@ func objects() []Record {
 			Object,
 			"backups/",
 			Backups,
-			map[string]uint16{"plugins": 8, "keyring": 8, "pages": 8, "doubt": RelaxedSyncs, "server.uuid": 10},
+			map[string]uint16{
+				"plugins": 8, "keyring": 8, "pages": 8, "doubt": RelaxedSyncs, "server.uuid": 10, "server.role": Drifts,
+			},
 			"the manifest of a [backup](backups.md), beside its pieces",
 		},
 	}

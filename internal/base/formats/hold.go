@@ -28,6 +28,7 @@ func Waiting(format uint16) (out []string) {
 		{Scheduler, "the start of the event scheduler at a new source"},
 		{LeaderStarts, "the options that keep the shutdown of a MariaDB replica from hanging"},
 		{ArchivedClock, "the source's clock in the archive"},
+		{Drifts, "the lasting record of a failed backup test, and the preference for backups of known servers"},
 	} {
 		if feature.since > format {
 			out = append(out, feature.text)

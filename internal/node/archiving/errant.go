@@ -42,5 +42,6 @@ func (a Errant) HasTestedBackup() bool {
 		return false
 	}
 	b := s.Status.Backups
-	return !b.Proven.IsZero() && !b.Failed() && !b.Untested && len(b.Ranges) > 0 && b.Limit == "" && b.Damaged == 0
+	passed := !b.Proven.IsZero() && !b.Failed() && !b.Settled
+	return passed && !b.Untested && len(b.Ranges) > 0 && b.Limit == "" && b.Damaged == 0
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/binlog"
@@ -55,6 +56,7 @@ func (a *Archiver) ownArchive() *Report {
 			st = a.uploader.Status()
 			st.URL, st.HeldLimit = r.URL, a.Variables.Values().Retention.Unarchived
 			st.Missing = st.Missing[max(0, len(st.Missing)-maxReportGaps):]
+			st.Backups = a.withManagedNames(st.Backups)
 		}
 		if a.archiveError != nil {
 			st.Error = a.archiveError.Error() + "; then restart " + st.Node
@@ -63,6 +65,22 @@ func (a *Archiver) ownArchive() *Report {
 		r.Status = &st
 	}
 	return r
+}
+
+// withManagedNames returns a summary that says which managed servers have drifted. s may be nil.
+func (a *Archiver) withManagedNames(s *backups.Summary) *backups.Summary {
+	if s == nil || len(s.Drifted) == 0 {
+		return s
+	}
+	named, servers := *s, roster.Read(a.Stream.Settings())
+	named.Drifted = slices.Clone(s.Drifted)
+	for i, d := range named.Drifted {
+		named.Drifted[i].Source = d.UUID != "" && d.UUID == mysqlctl.UUIDOf(a.Stream.Status().Source)
+		for _, server := range servers.WithUUID(d.UUID) {
+			named.Drifted[i].Managed = server.Name
+		}
+	}
+	return &named
 }
 
 // Peers returns the other nodes with their settings for the archive.

@@ -52,6 +52,8 @@ type Request struct {
 // Plan says from which backup a server is restored, and what it will have.
 type Plan struct {
 	Backup string `json:"backup"`
+	// Server says where the backup was copied from.
+	Server string `json:"backup_server"`
 	// Committed is the time of the backup's data.
 	Committed time.Time `json:"backup_committed"`
 	// Size is that of the unpacked backup, and Binlog that of the replay.
@@ -85,9 +87,7 @@ func (p *Plan) OtherDonor(than mysqlctl.Server) string {
 // describe fills in what the backup alone determines.
 func (p *Plan) describe(b backups.Backup) {
 	p.Backup, p.Committed, p.Size, p.Version, p.manifest = b.ID, b.Committed, b.Size, b.Server.Version, b.Manifest
-	if b.Doubt != "" {
-		p.Doubt("backup", doubtText(b.Doubt))
-	}
+	p.Server = b.Server.Name
 }
 
 // choice goes through the backups for a moment, from the newest to the oldest.
@@ -208,8 +208,14 @@ func (c *choice) judge(ctx context.Context, p *Plan) error {
 	for _, why := range c.passed {
 		p.Warnings = append(p.Warnings, why.Error())
 	}
-	p.LastTest, p.Proof = lastMeasured(c.listed), proofOf(c.listed, *p)
-	p.Doubt("backup", failedTest(c.listed, p.Backup)...)
+	listed, err := c.marked(ctx)
+	if err != nil {
+		return err
+	}
+	chosen, _ := backups.Listing{Backups: listed}.Find(p.Backup)
+	chosen.Manifest = p.manifest // even if the listing lacks it
+	p.LastTest, p.Proof = lastMeasured(listed), proofOf(listed, *p)
+	p.Doubt("backup", slices.Concat(chosen.Doubts(), failedTest(listed, p.Backup))...)
 	if !c.from.alone() {
 		p.Doubt("upgrade", upgraded(*p, c.from.restorer.Archive.Files(), c.from.status().Source.Version)...)
 	}

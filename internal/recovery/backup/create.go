@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/recovery"
@@ -179,7 +178,7 @@ func (c *creation) read(ctx context.Context) (err error) {
 		return err
 	})
 	if err == nil && !fit.Exact {
-		err = c.fillGaps(ctx, s, set, fit.Position)
+		err = c.fillGaps(ctx, s, set, fit)
 	}
 	if err != nil {
 		return err
@@ -187,7 +186,7 @@ func (c *creation) read(ctx context.Context) (err error) {
 	m := &c.manifest
 	m.GTIDs, m.History, m.Position, m.Committed = fit.Executed, fit.History, fit.Position, cmp.Or(fit.Time, copied)
 	if m.Doubt != "" {
-		c.Warn(doubtText(m.Doubt))
+		c.Warn(backups.DoubtText(m.Doubt))
 	}
 	m.Next = fit.Next.UTC()
 	if err := s.On(ctx, func(conn mysqlctl.Conn) error { return c.describe(ctx, s, conn) }); err != nil {
@@ -224,10 +223,14 @@ func (c *creation) describe(ctx context.Context, s *scratch.Server, conn mysqlct
 	return c.noteEvents(ctx, conn)
 }
 
-// fillGaps brings a copy with a GTID set to a boundary.
-func (c *creation) fillGaps(ctx context.Context, s *scratch.Server, has gtid.Set, end binlog.Position) error {
-	goal, err := c.archive.restorer.Locate(ctx, restore.Moment{Target: stream.Target{Position: end}})
+// fillGaps brings a copy with a GTID set to the boundary of its fit.
+func (c *creation) fillGaps(ctx context.Context, s *scratch.Server, has gtid.Set, fit restore.Fit) error {
+	goal, err := c.archive.restorer.Locate(ctx, restore.Moment{Target: stream.Target{Position: fit.Position}})
 	if err != nil {
+		return err
+	}
+	statement, err := goal.FirstStatement(ctx, has)
+	if err = cmp.Or(err, judgeGaps(c.uuid, fit.Executed.Subtract(has), statement)); err != nil {
 		return err
 	}
 	copied := backups.Manifest{Began: time.Now().UTC(), GTIDs: has, TimeZone: c.manifest.TimeZone}

@@ -59,7 +59,7 @@ var errElsewhere = errors.New("mariadb-backup reads the server's files, so run t
 // chooseDonor returns the best server that has no obstacle.
 func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 	var all, fit []*donor
-	var refusals []error
+	var refusals noDonor
 	elsewhere := staleServer // the best rank on other machines
 	for _, s := range c.From {
 		c.Progress("checking "+s.Name, "", 0, 0)
@@ -76,7 +76,7 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 			err = fmt.Errorf("%w. `kingbus server prepare --backup-password-file FILE` creates the account", err)
 		}
 		if err != nil {
-			refusals = append(refusals, err)
+			refusals = append(refusals, refusedDonor{s.Name, err})
 			continue
 		}
 		fit = append(fit, d)
@@ -84,10 +84,10 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 	slices.SortStableFunc(fit, func(a, b *donor) int { return cmp.Compare(a.rank(), b.rank()) })
 	for _, d := range fit {
 		if err := c.awaitArchive(ctx, func(a *Archive) error { return c.compareDonor(ctx, a, d) }); err != nil {
-			refusals = append(refusals, fmt.Errorf("%s: %w", d.Name, err))
+			refusals = append(refusals, refusedDonor{d.Name, fmt.Errorf("%s: %w", d.Name, err)})
 			continue
 		}
-		for _, err := range refusals {
+		for _, err := range refusals.Unwrap() {
 			if !errors.Is(err, errElsewhere) {
 				c.Warn("not copied: " + err.Error())
 			}
@@ -103,14 +103,14 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		d.outranked = elsewhere < d.rank()
 		return d, nil
 	}
-	return nil, errors.Join(refusals...)
+	return nil, refusals
 }
 
 // look reads the state of a donor, and judges it.
 func (c *creation) look(ctx context.Context, conn mysqlctl.Conn, d *donor) (err error) {
 	st := &d.state
 	*st, err = instance.Read(ctx, conn, instance.Settings|instance.GTIDs|instance.Channels|instance.Privileges|
-		instance.Tables)
+		instance.Tables|instance.Group)
 	if err != nil {
 		return err
 	}
@@ -157,8 +157,8 @@ func (d *donor) judgeGTIDs(now stream.Status, complete time.Time) error {
 	own := history.Wrote(st.UUID, errant) || slices.ContainsFunc(errant.SIDs(), st.Owns)
 	replica := st.Channel != nil && !st.Channel.Foreign() && st.ServerID != now.Source.ServerID
 	if own && replica || !errant.IsEmpty() && complete.After(d.seen.Add(clockError)) {
-		return fmt.Errorf("it has errant transactions: %s. See docs/errant-transactions.md, or copy another server",
-			errant.Brief(shownGTIDs))
+		return refusal{"it has errant transactions", fmt.Errorf("it has errant transactions: %s. See "+
+			"docs/errant-transactions.md, or copy another server", errant.Brief(shownGTIDs))}
 	}
 	return nil
 }
@@ -233,7 +233,7 @@ func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error
 		}
 	}
 	c.History = n
-	return nil
+	return c.noteRole(ctx, a, d, now.Source)
 }
 
 // judgePosition refuses a replica that may have data without their GTIDs. A replay would apply those twice.

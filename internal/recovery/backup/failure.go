@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,12 +96,15 @@ func (c CreateConfig) record(ctx context.Context, donor backups.Server, err erro
 	}
 	f := backups.Failure{Server: donor.Name, UUID: donor.UUID, Cause: ownCause(ctx, err)}
 	f.Machine, _ = os.Hostname() // it only helps to find the output
+	var none noDonor
 	switch {
 	case f.Cause != "":
+	case errors.As(err, &none):
+		f.Server, f.Cause = none.reasons()
 	case isCorruptCopy(err):
 		f.Cause, f.Corrupt = "the copy had corrupt data", true
 	case donor.Name != "" || c.FromDir != "":
-		f.Cause = "the copy could not be made or checked"
+		f.Cause = cmp.Or(reasonOf(err), "the copy could not be made or checked")
 	default:
 		f.Cause = "the command could not begin a copy"
 	}

@@ -29,6 +29,8 @@ func (p *Plan) ProofText() string {
 	switch p.Proof.Backup {
 	case backups.TestPassed:
 		text = "the backup has passed a test"
+	case backups.TestDoubted:
+		text = "the backup has a doubt that its test could not remove"
 	case backups.TestFailed:
 		text = "the backup has FAILED its test"
 	}

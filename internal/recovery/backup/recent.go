@@ -28,11 +28,13 @@ func (c *choice) listRecent(ctx context.Context) error {
 	return nil
 }
 
-// listOlder adds the other backups when the recent ones are used up.
+// listOlder adds the other backups when the recent ones are used up. Those of foreign servers are the last choice.
 func (c *choice) listOlder(ctx context.Context) error {
 	c.older = false
 	all, err := c.from.list(ctx)
 	c.offer(all, time.Time{})
+	foreign := slices.DeleteFunc(slices.Clone(c.left), func(b backups.Backup) bool { return !b.Foreign() })
+	c.left = append(foreign, slices.DeleteFunc(c.left, backups.Backup.Foreign)...)
 	return err
 }
 
@@ -47,7 +49,7 @@ func (c *choice) offer(l backups.Listing, since time.Time) {
 	}
 	c.listed = l.Backups
 	for _, b := range l.Backups {
-		if !b.Current().Before(since) && takes(b.ID) {
+		if (since.IsZero() || !b.Current().Before(since) && !b.Foreign()) && takes(b.ID) {
 			c.left = append(c.left, b)
 		}
 	}

@@ -44,3 +44,31 @@ func TestOlderBackups(t *testing.T) {
 		}
 	}
 }
+
+// TestForeignBackupIsLast: even an old backup of the cluster comes before that of a staging server.
+func TestForeignBackupIsLast(t *testing.T) {
+	a := archive.New(archive.Config{Store: store.Folder(t.TempDir())})
+	var ids []string
+	for i, age := range []int{2, 20, 1} {
+		began := time.Now().UTC().AddDate(0, 0, -age)
+		m := backups.Manifest{
+			Version: 1, ID: began.Format("20060102T150405Z-") + "aaaaaa", Began: began, Committed: began, History: 1,
+			Position: binlog.Position{File: "binlog.000001", Pos: uint64(100 - age)},
+			Pieces:   []backups.Object{{Name: "000001.tar.zst", Size: 1}},
+			Details:  backups.Object{Name: "details.json", Size: 1},
+		}
+		if i == 2 {
+			m.Server.Role = backups.RoleForeign
+		}
+		wantError(t, a.PutSealed(t.Context(), "backups/"+m.ID+"/manifest.json", m), "")
+		ids = append(ids, m.ID)
+	}
+	c := choice{from: &Archive{backups: backups.New(a)}}
+	wantError(t, c.listRecent(t.Context()), "")
+	if _, err := c.next(t.Context()); !errors.As(err, new(unfit)) || len(c.passed) != len(ids) {
+		t.Fatalf("got %v after %v", err, c.passed)
+	}
+	for i, why := range c.passed {
+		wantError(t, why, ids[i])
+	}
+}

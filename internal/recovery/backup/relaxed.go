@@ -23,8 +23,8 @@ const examineTime = time.Minute
 var errUnexamined = errors.New("it has restarted with relaxed syncs, and the archive does not show yet whether it " +
 	"was stopped normally")
 
-// judgeRelaxed refuses a replica that may have crashed with relaxed syncs. For the source, it sets the doubt of the
-// manifest instead. d.started is 0 if it is unknown.
+// judgeRelaxed refuses a server that has crashed with relaxed syncs. If it stays unknown how a server has ended, it
+// refuses a replica, and sets the doubt of the manifest for the source. d.started is 0 if it is unknown.
 func (c *creation) judgeRelaxed(ctx context.Context, a *Archive, d *donor, now stream.Status) error {
 	state, err := a.state(ctx)
 	if err != nil && !errors.Is(err, archive.ErrNoState) {
@@ -36,9 +36,10 @@ func (c *creation) judgeRelaxed(ctx context.Context, a *Archive, d *donor, now s
 	}
 	source := strings.EqualFold(x.UUID, mysqlctl.UUIDOf(now.Source))
 	crashed := health.Distrust{Relaxed: x.Crash}.Gate(health.BlocksBackup, "NAME", d.state.MariaDB())
+	if len(crashed) > 0 && source {
+		crashed[0].Next += ". Before that, make a sound server the source"
+	}
 	switch {
-	case len(crashed) > 0 && source:
-		c.manifest.Doubt = crashed[0].Text
 	case len(crashed) > 0:
 		return fmt.Errorf("%w. Meanwhile, copy another server", crashed.Refusal())
 	case x.Started == 0 || d.started == 0 || x.Started == d.started:
@@ -47,8 +48,9 @@ func (c *creation) judgeRelaxed(ctx context.Context, a *Archive, d *donor, now s
 	case source:
 		c.manifest.Doubt = errUnexamined.Error()
 	default:
-		return errors.New(errUnexamined.Error() + ". Run `kingbus server list`, and try again. If that list lacks " +
+		err := errors.New(errUnexamined.Error() + ". Run `kingbus server list`, and try again. If that list lacks " +
 			"the server, run `kingbus server add` first")
+		return refusal{errUnexamined.Error(), err}
 	}
 	return nil
 }
@@ -66,9 +68,4 @@ func (a *Archive) checkSnapshot(ctx context.Context, uuid string) error {
 			"Take the snapshot of a replica, or use --from")
 	}
 	return nil
-}
-
-// doubtText describes backups.Manifest.Doubt.
-func doubtText(doubt string) string {
-	return "the backup may lack rows, because of the server that was copied: " + roster.Clip(doubt)
 }

@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/storage/stream"
 )
 
-// TestRelaxedDonor: after a crash, a replica is refused, and the backup of the source names the doubt.
+// TestRelaxedDonor: a server is refused after a crash. After an unexamined restart, the source only gets a doubt.
 func TestRelaxedDonor(t *testing.T) {
 	for _, tc := range []struct {
 		record, source, want string
@@ -24,7 +24,7 @@ func TestRelaxedDonor(t *testing.T) {
 		{record: `"started":6`, waited: examineTime, want: "kingbus server list"},
 		{record: `"started":6`, waited: examineTime, source: "a", doubt: true},
 		{record: `"crash":{"id":"x"}`, want: "accept crashed_relaxed"},
-		{record: `"crash":{"id":"x"}`, source: "a", doubt: true},
+		{record: `"crash":{"id":"x"}`, source: "a", want: "make a sound server the source"},
 	} {
 		state := archive.State{Settings: map[string]json.RawMessage{
 			formats.RelaxedKey: []byte(`[{"uuid":"a",` + tc.record + `}]`),

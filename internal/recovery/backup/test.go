@@ -40,9 +40,11 @@ type Tested struct {
 	Unproven []backups.Range `json:"unproven,omitempty"`
 	// Untested are the backups between the two of this test that no test has opened.
 	Untested []string `json:"untested,omitempty"`
+	// Drifted names the server of the newest backup while its rows are known to have differed.
+	Drifted string `json:"drifted,omitempty"`
 
 	ignore search.Tables
-	known  backups.Binlog // what stops a replay
+	known  backups.Binlog // what stops a replay, and the drifts
 }
 
 // Ignored is the How of a table that the operator has left out.
@@ -58,7 +60,8 @@ type Difference struct {
 // restores the newest one to the end of its history, unless that replay is known to stop. It does not use
 // Request.Moment. Request.Backup names another backup than the newest.
 // The comparison leaves out the tables that ignore matches: see ParseIgnored.
-// The replay begins where the last completed test has ended, or at Request.Since.
+// The replay begins where the last completed test has ended, or at Request.Since. While the rows of the backup's
+// server are known to differ, it begins at a sound backup instead.
 //
 // An error means that the test says nothing about the backups, as without a key or with a full disk.
 func (a *Archive) Test(ctx context.Context, r Request, ignore string) (t Tested, err error) {
@@ -88,14 +91,17 @@ func (a *Archive) Test(ctx context.Context, r Request, ignore string) (t Tested,
 	if a.oldest, err = a.restorer.Archive.Oldest(ctx); err != nil {
 		return t, err
 	}
-	if t.known, err = a.readStops(ctx); err != nil {
+	state, err := a.state(ctx)
+	if err != nil && !errors.Is(err, archive.ErrNoState) {
 		return t, err
 	}
+	t.known = stopsIn(state)
+	all.Backups, t.known.Drifts = a.mark(state, all.Backups)
 	earlier, err := a.starts(all.Backups, i, r.Since, &t)
 	if err != nil {
 		return t, err
 	}
-	withBinlog := slices.DeleteFunc(slices.Clone(all.Backups), a.outlives)
+	whole := a
 	if i < len(all.Backups)-1 && a.outlives(all.Backups[i]) { // a long-term backup
 		a, earlier, t.Alone = a.withoutBinlog(), nil, "the archive no longer has its binlog"
 	}
@@ -121,7 +127,10 @@ func (a *Archive) Test(ctx context.Context, r Request, ignore string) (t Tested,
 		}
 		t.Corrupt = t.Failure == corrupt
 	}
-	t.noteRanges(withBinlog)
+	all.Backups[i].Tests = append(slices.Clip(all.Backups[i].Tests), t.Result)
+	after, _ := whole.mark(state, all.Backups)
+	t.noteDrift(after[i])
+	t.noteRanges(slices.DeleteFunc(after, whole.outlives))
 	return t, nil
 }
 

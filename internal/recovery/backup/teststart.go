@@ -11,16 +11,12 @@ import (
 	"kingbus/internal/storage/archive/backups"
 )
 
-// readStops reads what the cluster knows to stop a replay.
-func (a *Archive) readStops(ctx context.Context) (backups.Binlog, error) {
-	state, err := a.state(ctx)
-	if err != nil && !errors.Is(err, archive.ErrNoState) {
-		return backups.Binlog{}, err
-	}
+// stopsIn returns what the cluster knows to stop a replay.
+func stopsIn(state archive.State) backups.Binlog {
 	return backups.Binlog{
 		Needs: backups.ParseNeeds(state.Settings[formats.NeedsKey]),
 		Stops: backups.ParseStops(state.Settings[formats.StopsKey]),
-	}, nil
+	}
 }
 
 // starts returns the backups from which a test can reach all[i], the best one last. If it rules out all earlier
@@ -40,8 +36,15 @@ func (a *Archive) starts(all []backups.Backup, i int, since string, t *Tested) (
 		return []backups.Backup{b}, nil
 	}
 	stops := func(b backups.Backup) bool { return t.known.StopsBetween(b.Manifest, newest.Manifest) }
+	blocked := func(b backups.Backup) bool { return a.outlives(b) || stops(b) }
+	if earlier = withoutDiffering(earlier, newest, t.known.Drifts); i > 0 && len(earlier) == 0 && t.Alone == "" {
+		t.Alone = "the earlier backups may have other rows: `kingbus backup list` says why"
+	}
 	earlier = slices.DeleteFunc(earlier, func(b backups.Backup) bool { return isOutlier(b, all) })
-	order := orderStarts(earlier, func(b backups.Backup) bool { return a.outlives(b) || stops(b) })
+	order := orderStarts(earlier, blocked)
+	if first, found := judgingStart(earlier, newest, t.known.Drifts); found && !blocked(first) {
+		order = append(slices.DeleteFunc(order, func(b backups.Backup) bool { return b.ID == first.ID }), first)
+	}
 	if order = slices.DeleteFunc(order, stops); len(order) == 0 && len(earlier) > 0 {
 		t.Alone = "a change at the source, such as IMPORT TABLESPACE, stops the replay of the earlier backups. " +
 			"`kingbus backup list` names it"
@@ -96,14 +99,24 @@ func (c *choice) nextStart(ctx context.Context) (Plan, error) {
 	}
 }
 
-// noteRanges completes a test with the times that it has proven, and with what stays unproven or untested.
+// noteDrift completes a test with the doubt that stays after it.
+func (t *Tested) noteDrift(b backups.Backup) {
+	if d := b.Drift; d != nil && d.Open() {
+		t.Drifted = d.Server
+	}
+	if t.Passed() && t.Drifted != "" {
+		t.Warnings = append(t.Warnings, "an earlier test found different rows in a backup of "+t.Drifted+", and this "+
+			"one has not compared that server with the source. So the doubt stays: `kingbus check` says how to end it")
+	}
+}
+
+// noteRanges completes a test with the times that it has proven, and with what stays unproven or untested. The
+// backups have its result.
 func (t *Tested) noteRanges(all []backups.Backup) {
-	all = slices.Clone(all)
 	for i, b := range all {
 		if b.ID != t.Backup {
 			continue
 		}
-		all[i].Tests = append(slices.Clip(b.Tests), t.Result)
 		if from, found := (backups.Listing{Backups: all[:i]}).Find(t.Restored); found && t.Passed() {
 			t.Proven = backups.Range{From: from.Committed, To: b.Committed}
 		}

@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/storage/archive/backups"
+	"kingbus/internal/storage/archive/inspect"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
@@ -35,9 +36,7 @@ func TestBadDonor(t *testing.T) {
 			replica := s.addReplica(first)
 			s.query(s.source, "INSERT INTO d.quiet VALUES (3)")
 			s.awaitReplica(replica)
-			s.query(replica, "SET sql_log_bin = 0; SET GLOBAL read_only = OFF; "+
-				"UPDATE d.quiet SET f = 4 WHERE f = 3; "+
-				"SET GLOBAL read_only = ON /*!80000 , GLOBAL super_read_only = ON */")
+			s.drift(replica)
 			skipped := s.create(replica)
 			s.query(s.source, "INSERT INTO d.quiet VALUES (5)")
 
@@ -55,15 +54,87 @@ func TestBadDonor(t *testing.T) {
 			rig.Wants(t, s.awaitWarning("backup_failed", true).Text, replica.Addr(), "corrupt data")
 			rig.AdviceOf(t, s.awaitWarning(health.SuspectedCorruption, true)).Choose("accept").Follow(s.node.Run, nil)
 			s.awaitWarning(health.SuspectedCorruption, false)
+			s.acceptDrift(skipped)
 			if long {
 				s.repairDonor(replica, last.ID)
 				wait.For(t, "the removal of the records", func() error {
 					left, _ := filepath.Glob(dir + "/backups/failed/*")
 					return wait.That(len(left) == 0, "%v", left)
 				})
+				s.repairDrift(replica)
 			}
 		})
 	}
+}
+
+// drift changes a row of a replica without the binlog.
+func (s *site) drift(db *mysqltest.Instance) {
+	s.query(db, "SET sql_log_bin = 0; SET GLOBAL read_only = OFF; UPDATE d.quiet SET f = 4 WHERE f = 3; "+
+		"SET GLOBAL read_only = ON /*!80000 , GLOBAL super_read_only = ON */")
+}
+
+// acceptDrift checks that an acceptance outlasts a restart, and leaves the doubt of the backup with the wrong row.
+func (s *site) acceptDrift(wrong string) {
+	rig.AdviceOf(s.T, s.awaitWarning(check.BackupTestFailed, true)).Choose("accept").Follow(s.node.Run, nil)
+	s.node.Stop()
+	s.node.Start()
+	s.node.Await("the end of the finding", func(st api.Status) bool {
+		return st.Archive != nil && st.Archive.Backups.Any() && !st.Archive.Backups.Failed()
+	})
+	s.wantDoubt(wrong)
+}
+
+func (s *site) wantDoubt(id string) {
+	p := s.restore(id, "--backup", id, "--to", "latest", "--dry-run").Plan
+	rig.Wants(s.T, strings.Join(p.Doubts.Texts(), "\n"), "may have wrong rows", p.Server)
+}
+
+// repairDrift lets a wrong row stay for two nights, and then follows the advice.
+func (s *site) repairDrift(db *mysqltest.Instance) {
+	s.run(0, nil, "backup", "test", "--from-backup", s.lastOf(s.source))
+	s.drift(db)
+	first := s.create(db)
+	s.run(4, nil, "backup", "test")
+	second := s.create(db)
+	rig.Wants(s.T, s.run(0, nil, "backup", "test", "--from-backup", first), "the doubt stays")
+	s.run(4, nil, "backup", "test")
+	advice := rig.AdviceOf(s.T, s.awaitWarning(check.BackupTestFailed, true))
+	onMachine := func(args ...string) (string, error) {
+		if args[1] == "create" {
+			args = append(args, s.login...)
+		}
+		return s.run(0, nil, args...), nil
+	}
+	advice.Choose("backup create").Follow(onMachine, nil)
+	if s.flavour.MariaDB() {
+		db.Kill()
+		s.replaceData(db, s.lastOf(s.source))
+		mysqltest.Readable(s, db)
+	} else {
+		stop := rig.Supervise(s.T, db)
+		advice.Choose("rejoin").Follow(s.node.Run, nil)
+		stop()
+		s.awaitWarning(check.BackupTestFailed, false)
+	}
+	advice.Choose("--from "+db.Addr(), "backup test").Follow(onMachine, nil)
+	s.awaitWarning(check.BackupTestFailed, false)
+	s.wantDoubt(second)
+	if p := s.restore(s.lastOf(db), "--to", "latest", "--dry-run").Plan; len(p.Doubts) > 0 {
+		s.Errorf("got %+v", p.Doubts)
+	}
+}
+
+// lastOf returns the ID of the newest backup of a server.
+func (s *site) lastOf(db *mysqltest.Instance) (id string) {
+	var l inspect.BackupList
+	out, err := rig.Command(s.Context(), s.T, append([]string{"backup", "list", "--json"}, s.archive...)...).Output()
+	s.must(errors.Join(err, json.Unmarshal(out, &l)))
+	for _, b := range l.Backups {
+		if b.Manifest.Server.Name == db.Addr() {
+			id = b.ID
+		}
+	}
+	return id
 }
 
 // corruptRows overwrites a part of the page with the rows of d.cold, which the server has no reason to read again.
@@ -146,7 +217,7 @@ func (s *site) repairDonor(db *mysqltest.Instance, sound string) {
 	s.awaitWarning("backup_failed", false)
 }
 
-// awaitWarning waits until `kingbus check` has a warning, or no longer has it.
+// awaitWarning waits until `kingbus check` has a warning or an obstacle, or no longer has it.
 func (s *site) awaitWarning(id string, present bool) (found health.Finding) {
 	wait.For(s, id, rig.Paced(rig.CommandPause, func() error {
 		var report check.Report
@@ -154,9 +225,10 @@ func (s *site) awaitWarning(id string, present bool) (found health.Finding) {
 		if err := json.NewDecoder(strings.NewReader(out)).Decode(&report); err != nil {
 			return err
 		}
-		i := slices.IndexFunc(report.Warnings, func(f health.Finding) bool { return f.ID == id })
+		all := slices.Concat(report.Warnings, report.Obstacles)
+		i := slices.IndexFunc(all, func(f health.Finding) bool { return f.ID == id })
 		if i >= 0 {
-			found = report.Warnings[i]
+			found = all[i]
 		}
 		return wait.That(i >= 0 == present, "got %s", out)
 	}))

@@ -60,6 +60,7 @@ func clusterChanges() []Change {
 		{Command: "token shared on"},
 		{Command: "upgrade finish", Needs: never, Refusal: "the upgrade cannot be finished"},
 		{Command: "finding accept binlog_filter", Needs: never, Refusal: "no finding"},
+		{Command: "finding accept backup_test_failed db2", Needs: never, Refusal: "no finding"},
 		{Command: "finding revoke binlog_filter", Needs: never, Refusal: "no such finding"},
 
 		{Command: restore + "--before-gtid $GTID --dry-run", Needs: 5},

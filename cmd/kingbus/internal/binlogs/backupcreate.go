@@ -57,6 +57,9 @@ Name all your servers in --from, so that the same command still works after a fa
 copies the first suitable replica, and the source (primary) only if there is none.
 "kingbus server prepare --backup-password-file" creates the account with which it logs in.
 
+A server that is not managed, is not the source and does not replicate may be a staging server.
+The command warns about it, and restores prefer other backups.
+
 If a copy fails, the command warns, and goes on with the next server. It records each failure
 in the archive, so that the cluster shows the finding backup_failed, and notifies you.
 

@@ -22,7 +22,8 @@ func backupListCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the backups, what each restores, and why it stays", Args: cobra.NoArgs,
 		Long: `List the backups in the archive, oldest first: the moments that each restores, its last test,
-and why retention keeps it. The command needs no key. With a key, it checks that the key fits.
+why retention keeps it, and which server was copied. The lines below the table name the backups
+that may have wrong rows. The command needs no key. With a key, it checks that the key fits.
 
 The exit code is 1 if a backup lacks an object, if its manifest is corrupt, or if the archive
 lacks its state.`,
@@ -68,20 +69,24 @@ func ListBackups(ctx context.Context, a *archive.Archive) (inspect.BackupList, e
 func writeBackups(out io.Writer, l inspect.BackupList) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	if len(l.Backups)+len(l.Unfinished) > 0 {
-		fmt.Fprintln(w, "BACKUP\tVERSION\tSIZE\tSTORED\tRESTORES\tTEST\tWHY IT STAYS")
+		fmt.Fprintln(w, "BACKUP\tVERSION\tSIZE\tSTORED\tRESTORES\tTEST\tWHY IT STAYS\tCOPIED FROM")
 	}
 	for _, b := range l.Backups {
-		fmt.Fprintf(w, "%s\t%.16s\t%s\t%s\t%s\t%s\t%s\n", b.ID, cli.Printable(cmp.Or(b.Manifest.Server.Version, "-")),
-			config.FormatSize(b.Manifest.Size), config.FormatSize(b.Stored), b.RestoresText(),
-			cmp.Or(b.TestText(), string(b.Tested), "-"), b.StaysText())
+		fmt.Fprintf(w, "%s\t%.16s\t%s\t%s\t%s\t%s\t%s\t%.100s\n", b.ID,
+			cli.Printable(cmp.Or(b.Manifest.Server.Version, "-")), config.FormatSize(b.Manifest.Size),
+			config.FormatSize(b.Stored), b.RestoresText(), cmp.Or(b.TestText(), string(b.Tested), "-"), b.StaysText(),
+			cli.Printable(cmp.Or(b.Manifest.Server.Name, "-")))
 	}
 	for _, u := range l.Unfinished {
-		fmt.Fprintf(w, "%s\t-\t-\t%s\tnothing: unfinished\t-\t%s\n", u.ID, config.FormatSize(u.Stored),
+		fmt.Fprintf(w, "%s\t-\t-\t%s\tnothing: unfinished\t-\t%s\t-\n", u.ID, config.FormatSize(u.Stored),
 			u.StaysText())
 	}
 	for _, b := range l.Backups {
 		if b.Limited() {
 			fmt.Fprintf(w, "%s: %s\n", b.ID, cli.Printable(b.Limit))
+		}
+		for _, doubt := range b.Doubts {
+			fmt.Fprintf(w, "%s: %s\n", b.ID, cli.Printable(doubt))
 		}
 	}
 	cli.PrintProof(func(_, format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }, &l.Summary)

@@ -30,6 +30,10 @@ A test begins where the last completed one has ended, and the first test at the 
 range that has failed, or was skipped, stays unproven. To test it again, name its first backup
 with --from-backup, and its last one with --backup.
 
+If the tables of a replica's backup differ, its later backups keep a doubt, because they would
+only agree with each other. Their tests begin at the last good backup, or at a later one of the
+source, until such a test passes or you accept the finding backup_test_failed.
+
 A test does not open the backups between its two, so they stay untested, although a restore may
 use them. --catch-up first tests each of them, which takes one restore for each.
 
@@ -223,6 +227,11 @@ func testVerdict(t backup.Tested) error {
 	switch {
 	case t.Passed():
 		return nil
+	case len(t.Differences) > 0 && t.Drifted != "":
+		return cli.WithCode(cli.ExitDamage, fmt.Errorf("the test has failed: tables differ. They were changed without "+
+			"the binlog, as with sql_log_bin = 0, or the backed-up servers differ. Further backups of %s would have "+
+			"the same rows, so they keep a doubt. `kingbus check` says how to end it. --ignore-table leaves out a "+
+			"table that is meant to differ", cli.Printable(t.Drifted)))
 	case len(t.Differences) > 0:
 		return cli.WithCode(cli.ExitDamage, errors.New("the test has failed: tables differ. They were changed "+
 			"without the binlog, as with sql_log_bin = 0, or the backed-up servers differ. Compare these tables on "+

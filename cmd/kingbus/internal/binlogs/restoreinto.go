@@ -157,6 +157,7 @@ func (b *backupRestore) request() (r backup.Request, err error) {
 		b.endProgress()
 		w := tabwriter.NewWriter(b.out.Steps(), 0, 8, 2, ' ', 0)
 		fmt.Fprintf(w, "backup\t%s, %s, %s\n", p.Backup, scratch.Release(p.Version), config.FormatSize(p.Size))
+		fmt.Fprintf(w, "copied from\t%.300s\n", cli.Printable(p.Server))
 		fmt.Fprintf(w, "its data are from\t%s\n", zoned(p.Committed))
 		if b.alone {
 			fmt.Fprintf(w, "its GTIDs\t%s\nmoment\t%s\n", p.Executed.Line(), moment)

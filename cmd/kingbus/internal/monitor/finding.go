@@ -47,7 +47,9 @@ until you run ` + "`kingbus finding revoke CODE`" + `.
 The command accepts the finding as it is now on all servers, or on SERVER if you name one. What
 you accept is the present value, such as a particular binlog filter. So the acceptance also
 covers any other server with that value, and survives a failover. If the value changes, kingbus
-reports a new finding.`
+reports a new finding.
+
+Findings about one event, such as crashed_relaxed or backup_test_failed, end for good instead.`
 
 func findingAcceptCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{

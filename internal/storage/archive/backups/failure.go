@@ -27,7 +27,8 @@ type Failure struct {
 	Backup string `json:"backup,omitempty"`
 	// Machine is the host name of the machine that ran the command.
 	Machine string `json:"machine,omitempty"`
-	// Server is the name in --from of the server whose copy has failed. It is missing after other failures.
+	// Server is the name in --from of the server that was refused, or whose copy has failed. It is missing after other
+	// failures, and if Cause names several servers.
 	Server string `json:"server,omitempty"`
 	UUID   string `json:"uuid,omitempty"`
 	Cause  string `json:"cause"`

@@ -45,7 +45,11 @@ type Backup struct {
 	// InUse is the time of its last hold, or of the end of a pin, by the clock of the store.
 	InUse  time.Time
 	Pinned bool
+	// Drift is nil unless Binlog.Mark has found one that doubts this backup.
+	Drift *Drift
 }
+
+func (b Backup) intact() bool { return len(b.Missing) == 0 }
 
 // FoundCorrupt reports whether its last test has failed at a corrupt or missing object.
 func (b Backup) FoundCorrupt() bool { return len(b.Tests) > 0 && b.Tests[len(b.Tests)-1].Corrupt }

@@ -28,7 +28,8 @@ func (v Inventory) longTerm(keep archive.LongTerm) map[string][]Reason {
 	var all []candidate
 	for _, b := range v.Backups {
 		pin(b.ID, b.Pinned)
-		all = append(all, candidate{b.ID, b.intact() && (len(b.Tests) == 0 || b.Tests[len(b.Tests)-1].Passed())})
+		failed := len(b.Tests) > 0 && !b.Tests[len(b.Tests)-1].Passed()
+		all = append(all, candidate{b.ID, b.intact() && !failed && !b.Doubted()})
 	}
 	for _, d := range v.Damaged {
 		pin(d.ID, d.Pinned)

@@ -70,7 +70,7 @@ type Manifest struct {
 	Keyring string `json:"keyring,omitempty"`
 	// Pages is the number of InnoDB pages that were verified. It is 0 before version 0.6.0.
 	Pages uint64 `json:"pages,omitempty"`
-	// Doubt is why its server, which was the source, may have lacked rows. It is usually "".
+	// Doubt is why its server may not have had the rows of its GTIDs. It is usually "".
 	Doubt string `json:"doubt,omitempty"`
 
 	// Size is that of all files in bytes. Files also counts the directories.
@@ -91,7 +91,23 @@ type Server struct {
 	UUID string `json:"uuid,omitempty"`
 	// Version is that of the server that has shut the directory down.
 	Version string `json:"version"`
+	// Role is missing before data format 11, and for a copy that the operator has made.
+	Role Role `json:"role,omitempty"`
 }
+
+// Role is what a server was to the cluster when it was copied.
+type Role string
+
+// The roles.
+const (
+	RoleSource  Role = "source"
+	RoleReplica Role = "replica"
+	// RoleForeign: nothing showed that it belongs to the cluster. It may be a staging server.
+	RoleForeign Role = "foreign"
+)
+
+// Foreign reports whether the backup is of a server with RoleForeign.
+func (m Manifest) Foreign() bool { return m.Server.Role == RoleForeign }
 
 // Maria reports whether the server is a MariaDB.
 func (s Server) Maria() bool { return strings.Contains(s.Version, "MariaDB") }

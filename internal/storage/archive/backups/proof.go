@@ -16,6 +16,8 @@ const (
 	TestPassed TestState = "passed"
 	// TestFailed: the last test that has compared with it has failed.
 	TestFailed TestState = "failed"
+	// TestDoubted: it has passed, but that says nothing about its rows: see Backup.Doubted.
+	TestDoubted TestState = "doubted"
 	// NotTested: no test has shown whether its data are right.
 	NotTested TestState = "untested"
 )
@@ -33,6 +35,11 @@ func TestStates(all []Backup) map[string]TestState {
 			if r.Passed() {
 				states[b.ID] = TestPassed
 			}
+		}
+	}
+	for _, b := range all {
+		if b.Doubted() && states[b.ID] == TestPassed {
+			states[b.ID] = TestDoubted
 		}
 	}
 	return states

@@ -30,6 +30,9 @@ type Binlog struct {
 	Version string
 	Needs   *Needs
 	Stops   Stops
+	// Source is the present source. Drifts are those that the cluster has stored.
+	Source archive.Source
+	Drifts Drifts
 }
 
 // Range is an unbroken range of moments that can be restored.
@@ -71,6 +74,8 @@ type Inventory struct {
 	Backups    []Judged
 	Damaged    []Damage
 	Unfinished []Unfinished
+	// Drifts are the stored ones, with what the tests add.
+	Drifts Drifts
 	// Overdue is the time within which a new backup and a new test are expected. 0 means two days.
 	Overdue time.Duration
 	// Gone is when the leader found that all backups have vanished, or zero.
@@ -81,6 +86,7 @@ type Inventory struct {
 func (l Listing) Judge(in Binlog) Inventory {
 	out := Inventory{Damaged: l.Damaged, Unfinished: l.Unfinished, writers: in.writers(), needs: in.Needs}
 	out.stops, out.failures = in.Stops, l.Failures
+	l.Backups, out.Drifts = in.Mark(l.Backups)
 	first, end := in.ends()
 	before := l.beforeImports(in)
 	for _, b := range l.Backups {

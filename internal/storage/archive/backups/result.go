@@ -44,6 +44,11 @@ const (
 // Passed reports whether the test has found nothing wrong.
 func (r Result) Passed() bool { return r.Failure == "" }
 
+// Differs reports whether the test has found different tables in two backups.
+func (r Result) Differs() bool {
+	return r.Equal < r.Tables && r.Restored != "" && r.Restored != r.Backup
+}
+
 // Outcome returns the end of a sentence that begins with "the test".
 func (r Result) Outcome() string {
 	took := max(time.Second, time.Duration(r.RestoreSeconds*float64(time.Second)).Round(time.Second))

@@ -23,8 +23,10 @@ const (
 	BeginsWindow Reason = "begins_window"
 	// LastProven: it belongs to the last test that has passed.
 	LastProven Reason = "last_proven"
-	// LastFailed: it has the result of the last test, which has failed.
+	// LastFailed: it has failed the last test, or the test of an open Drift.
 	LastFailed Reason = "last_failed"
+	// LastGood: it is the last backup before a Drift, and no later one without a doubt has passed a test.
+	LastGood Reason = "last_good"
 	// ReachesPresent: it is the newest backup that reaches the end of the archive.
 	ReachesPresent Reason = "reaches_present"
 	// InUse: a command has held it within the last hour.
@@ -72,6 +74,7 @@ func (v Inventory) Plan(p Policy, files []archive.File) Plan {
 		window = latest(window, plan.Files[n-1].Ended)
 	}
 	v.keepBackups(plan, window, p.StoreNow)
+	v.keepForDrifts(plan)
 	oldest := "" // the lowest id of the intact backups that stay
 	for _, b := range v.Backups {
 		if plan.Stays[b.ID] == nil {
@@ -135,8 +138,6 @@ func (p Plan) keep(id string, why Reason) {
 	}
 }
 
-func (j Judged) intact() bool { return len(j.Missing) == 0 }
-
 // keepBackups adds the reasons of the backups with a manifest.
 func (v Inventory) keepBackups(plan Plan, window, storeNow time.Time) {
 	for i, b := range v.Backups {
@@ -159,15 +160,16 @@ func (v Inventory) keepBackups(plan Plan, window, storeNow time.Time) {
 			restored[r.Restored], compared[r.Backup] = true, true
 		}
 	}
-	// A backup whose last test has failed may be corrupt. So the newest one without that doubt stays, too.
+	// A backup whose last test has failed may be corrupt. So the newest one without any doubt stays, too.
 	newest := func(why Reason, fits func(Judged) bool) {
 		found := false
 		for _, b := range slices.Backward(v.Backups) {
-			if !b.intact() || !fits(b) || found && failed[b.ID] {
+			doubt := failed[b.ID] || b.Doubted()
+			if !b.intact() || !fits(b) || found && doubt {
 				continue
 			}
 			plan.keep(b.ID, why)
-			if !failed[b.ID] {
+			if !doubt {
 				return
 			}
 			found = true
@@ -175,8 +177,8 @@ func (v Inventory) keepBackups(plan Plan, window, storeNow time.Time) {
 	}
 	newest(BeginsWindow, func(b Judged) bool { return b.Range.has(window) })
 	newest(BeginsWindow, func(b Judged) bool { return !b.Committed.After(window) }) // its key may be elsewhere
-	newest(LastProven, func(b Judged) bool { return restored[b.ID] })
-	newest(LastProven, func(b Judged) bool { return compared[b.ID] })
+	newest(LastProven, func(b Judged) bool { return restored[b.ID] && !b.Doubted() })
+	newest(LastProven, func(b Judged) bool { return compared[b.ID] && !b.Doubted() })
 	newest(ReachesPresent, func(b Judged) bool { return b.Range.Present() })
 	if all := v.tests(); len(all) > 0 && !all[len(all)-1].Passed() {
 		plan.keep(all[len(all)-1].Backup, LastFailed)
@@ -184,11 +186,13 @@ func (v Inventory) keepBackups(plan Plan, window, storeNow time.Time) {
 }
 
 // tests returns the results of all backups, oldest first.
-func (v Inventory) tests() (all []Result) {
-	for _, b := range v.Backups {
+func (v Inventory) tests() []Result { return testsOf(v.listed(), v.Damaged...) }
+
+func testsOf(listed []Backup, damaged ...Damage) (all []Result) {
+	for _, b := range listed {
 		all = append(all, b.Tests...)
 	}
-	for _, d := range v.Damaged {
+	for _, d := range damaged {
 		all = append(all, d.Tests...)
 	}
 	slices.SortStableFunc(all, func(a, b Result) int { return a.Ended.Compare(b.Ended) })

@@ -45,6 +45,10 @@ type Summary struct {
 	Failures []Failure `json:"failures,omitempty"`
 	// Suspects has the last corrupt copy of each server of which no backup has been made since.
 	Suspects []Failure `json:"suspects,omitempty"`
+	// Drifted has the servers whose rows have differed in a test, until a rebuild, a comparison or an acceptance.
+	Drifted []Drifted `json:"drifted,omitempty"`
+	// Settled means that Test has failed because of a server that was rebuilt or accepted since.
+	Settled bool `json:"settled,omitempty"`
 	// Gone is when the leader found that all backups have vanished. It is set for the time of backup-overdue.
 	Gone time.Time `json:"gone,omitzero"`
 }
@@ -74,6 +78,7 @@ func (v Inventory) Summary(now time.Time) Summary {
 			s.Proven = r.Ended
 		}
 	}
+	s.addDrifts(v)
 	for _, b := range v.Backups {
 		s.Bytes += b.Stored()
 		s.Limit = fmt.Sprintf("%s: %.300s", b.ID, b.Limit)
@@ -81,11 +86,12 @@ func (v Inventory) Summary(now time.Time) Summary {
 		if b.Locked {
 			s.Locked++
 		}
-		if b.intact() {
+		switch {
+		case !b.intact():
+			s.Damaged++
+		case !b.Foreign() || s.Newest.IsZero(): // the job of a staging server must not hide that ours has stopped
 			s.Newest = latest(s.Newest, b.Current())
 			s.Method, s.Donor = fmt.Sprintf("%.40s", b.Method), fmt.Sprintf("%.300s", b.Server.Name)
-		} else {
-			s.Damaged++
 		}
 	}
 	if s.Last().Present() {
@@ -121,8 +127,10 @@ func (s *Summary) Last() Range {
 	return s.Ranges[len(s.Ranges)-1]
 }
 
-// Failed reports whether the last test has failed.
-func (s *Summary) Failed() bool { return s.Test != nil && !s.Test.Passed() }
+// Failed reports whether the last test has failed, unless that is settled, or whether a drift is open.
+func (s *Summary) Failed() bool {
+	return len(s.Drifted) > 0 || s.Test != nil && !s.Test.Passed() && !s.Settled
+}
 
 // Tested returns a sentence about the last test, without a full stop.
 func (s *Summary) Tested() string {
@@ -133,8 +141,14 @@ func (s *Summary) Tested() string {
 	if s.UntestedBackups > 0 {
 		text += fmt.Sprintf(". Untested backups: %d", s.UntestedBackups)
 	}
-	if s.FailedBackups > 0 && !s.Failed() {
+	if s.FailedBackups > 0 && s.Test.Passed() {
 		text += fmt.Sprintf(". Backups that have FAILED an earlier test: %d", s.FailedBackups)
+	}
+	for _, d := range s.Drifted {
+		text += ". The backups of " + d.Server + " MAY HAVE WRONG ROWS"
+	}
+	if s.Settled {
+		text += ". That server was rebuilt or accepted since, so make a new backup"
 	}
 	return text
 }

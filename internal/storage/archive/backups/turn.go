@@ -76,7 +76,7 @@ func (u *Upload) rivals(ctx context.Context, own string, since time.Time) (made 
 		}
 		if _, finished := d[manifestName]; finished {
 			b, err := reading{archive: u.store.archive, now: map[listed]any{}}.backup(ctx, id, d)
-			if err == nil && len(b.Missing) == 0 && !b.FoundCorrupt() && b.Current().After(since.Add(-MaxLag)) {
+			if err == nil && b.intact() && !b.FoundCorrupt() && !b.Foreign() && b.Current().After(since.Add(-MaxLag)) {
 				return &b.Manifest, "", nil
 			}
 			continue

@@ -38,6 +38,8 @@ type ListedBackup struct {
 	Tested backups.TestState `json:"tested,omitempty"`
 	// Stays is missing if it has expired.
 	Stays []backups.Reason `json:"stays,omitempty"`
+	// Doubts say why it may have wrong rows because of its server.
+	Doubts []string `json:"doubts,omitempty"`
 }
 
 // ListBackups returns the result of Backups as a list. It returns the list also with ErrUncertain.
@@ -63,6 +65,7 @@ func ListBackups(ctx context.Context, a *archive.Archive, now time.Time) (Backup
 				b.Tests,
 				states[b.ID],
 				plan.Stays[b.ID],
+				b.Doubts(),
 			},
 		)
 	}
@@ -91,6 +94,9 @@ func (b ListedBackup) Limited() bool {
 
 // TestText returns the result of the last test in a few words, or "" without a test.
 func (b ListedBackup) TestText() string {
+	if b.Tested == backups.TestDoubted {
+		return "passed, but DOUBTED"
+	}
 	if len(b.Tests) == 0 && b.Tested == backups.TestPassed { // the test of a later backup has restored it
 		return "passed"
 	}
@@ -143,6 +149,7 @@ func (b ListedBackup) StaysText() string {
 		backups.BeginsWindow:   "restores the oldest retained moment",
 		backups.LastProven:     "last proven",
 		backups.LastFailed:     "has the last test",
+		backups.LastGood:       "last good",
 		backups.ReachesPresent: "newest usable",
 		backups.InUse:          "used in the last hour",
 		backups.Unreplaced:     "not replaced yet",

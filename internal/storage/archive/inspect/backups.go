@@ -48,8 +48,9 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 	in := backups.Binlog{
 		Imports: stream.ParseImports(state.Settings[stream.ImportsKey]), Imported: state.Imported,
 		Keys: a.IdentityIDs(), Version: state.Source.Version,
-		Needs: backups.ParseNeeds(state.Settings[formats.NeedsKey]),
-		Stops: backups.ParseStops(state.Settings[formats.StopsKey]),
+		Needs:  backups.ParseNeeds(state.Settings[formats.NeedsKey]),
+		Stops:  backups.ParseStops(state.Settings[formats.StopsKey]),
+		Drifts: backups.ParseDrifts(state.Settings[formats.DriftsKey]), Source: state.Source,
 	}
 	if in.Histories, err = state.Histories(); err != nil {
 		return v, p, err

@@ -2,12 +2,14 @@ package upload
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/inspect"
@@ -30,8 +32,33 @@ func (t *term) pollBackups(ctx context.Context) error {
 	})
 	if err == nil {
 		t.noteBackups(ctx)
+		t.noteDrifts(ctx)
 	}
 	return err
+}
+
+// noteDrifts stores what the tests in the last listing add to the drifts.
+func (t *term) noteDrifts(ctx context.Context) {
+	st, settings := t.Stream.Status(), t.Stream.Settings()
+	if st.Node.Format < formats.Drifts || !t.listed.Load() {
+		return
+	}
+	in := backups.Binlog{Source: sourceOf(st), Drifts: backups.ParseDrifts(settings.Values[formats.DriftsKey])}
+	in.Head, _ = t.Archive.Split()
+	_, drifts := in.Mark(t.backupList.Load().Backups)
+	if slices.Equal(drifts, in.Drifts) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(meta.Automatic(ctx), backupsEvery)
+	defer cancel()
+	values := map[string]json.RawMessage{formats.DriftsKey: meta.Encode(drifts)}
+	if err := t.Stream.ChangeSettings(ctx, settings.Revision, values); err != nil { // the next listing tries again
+		t.Log.Debug("cannot store which servers have failed a backup test", "error", err)
+	}
+}
+
+func sourceOf(st stream.Status) archive.Source {
+	return archive.Source{UUID: st.Source.UUID, ServerID: st.Source.ServerID, Version: st.Source.Version}
 }
 
 func (t *term) readBackups(ctx context.Context, list func(context.Context) (backups.Listing, error)) error {
@@ -80,6 +107,7 @@ func (u *Uploader) inventory(st stream.Status, ids []string) (backups.Inventory,
 	if len(l.Backups) > 0 {
 		in.Version, in.Needs = st.Source.Version, backups.ParseNeeds(u.Stream.Settings().Values[formats.NeedsKey])
 		in.Stops = backups.ParseStops(u.Stream.Settings().Values[formats.StopsKey])
+		in.Source, in.Drifts = sourceOf(st), backups.ParseDrifts(u.Stream.Settings().Values[formats.DriftsKey])
 		in.Head, in.Open = u.Archive.Split()
 		all, recent := u.summarize(in.Head, in.Open, st.Files, ids)
 		in.Unusable = inspect.Unusable(u.gaps(recent, st.Files), all.locked.Newest, u.Archive.Audited().Lacks)

@@ -31,6 +31,7 @@ func publicSettings() []string {
 		formats.HiddenKey,
 		formats.NeedsKey,
 		formats.StopsKey,
+		formats.DriftsKey,
 		formats.LoopbackKey,
 	}
 }
@@ -171,7 +172,7 @@ func stateOf(st stream.Status, settings meta.Settings) archive.State {
 		Variables: map[string]string{}, Settings: map[string]json.RawMessage{}, Retention: limitsIn(settings).Applied,
 	}
 	if st.SourceEnd.File != "" { // otherwise, the source has not written the current file
-		state.Source = archive.Source{UUID: st.Source.UUID, ServerID: st.Source.ServerID, Version: st.Source.Version}
+		state.Source = sourceOf(st)
 	}
 	if st.Node.Format >= formats.ArchivedClock {
 		state.ClockAhead = st.Source.ClockAhead

@@ -1,0 +1,43 @@
+package backup
+
+import (
+	"testing"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/replication/source"
+	"kingbus/internal/storage/archive/backups"
+	"kingbus/internal/storage/stream"
+)
+
+func TestRole(t *testing.T) {
+	server := func(id, host string, maria bool) *donor {
+		v := map[string]string{"server_uuid": id, "server_id": id, "hostname": host}
+		if maria {
+			v["version"] = "11.8.2-MariaDB"
+		}
+		d := &donor{state: instance.Of(v, maria)}
+		d.Host, d.UUID = host, d.state.UUID
+		return d
+	}
+	for _, maria := range []bool{false, true} {
+		db1, replica, galera := server("1", "db1", maria), server("3", "r3", maria), server("4", "g4", maria)
+		replica.state.Channel = instance.Channel{"Source_Host": "k1"}
+		galera.state.Variables["wsrep_on"] = "ON"
+		followed := stream.Source{UUID: "1", ServerID: 1, Version: db1.state.Version}
+		want := map[*donor]backups.Role{
+			db1: backups.RoleSource, replica: backups.RoleReplica, galera: backups.RoleReplica,
+			server("2", "r2", maria): backups.RoleReplica, server("5", "staging", maria): backups.RoleForeign,
+		}
+		if maria { // staging has a copy of a my.cnf
+			followed.Variables = map[string]string{stream.NotePrefix + "node": source.NodeOf(db1.state.Variables).ID}
+			want[server("1", "staging", maria)] = backups.RoleForeign
+			want[server("2", "staging", maria)] = backups.RoleForeign
+		}
+		for d, role := range want {
+			if got := d.role(followed, []mysqlctl.Server{db1.Server, server("2", "r2", maria).Server}); got != role {
+				t.Errorf("%s at %s is %s, want %s", d.UUID, d.Host, got, role)
+			}
+		}
+	}
+}
