@@ -22,6 +22,8 @@ var readsText = map[string]string{
 	// Texts of kingbus.
 	"linkstatus.Why": "the report of an older leader",
 	"api.reasonOf":   "the error of an older node",
+	// Stored events, which have no servers before data format 10.
+	"observe.InRetrospect": "the words that all releases have stored",
 	// Values of columns.
 	"rows.Readable": "hexadecimal digits", "console.readable": "hexadecimal digits",
 	// Texts of others, which have no code.

@@ -85,7 +85,9 @@ func situationOf(st api.Status, events []journal.Event) verdict.Situation {
 		}
 	}
 	if e := newest(events, journal.FailoverDone, journal.FailoverFailed); e.Kind != "" {
-		s.Failover = &verdict.LastFailover{At: e.Time, Failed: e.Kind == journal.FailoverFailed, Text: e.What}
+		s.Failover = &verdict.LastFailover{
+			At: e.Time, Failed: e.Kind == journal.FailoverFailed, Text: observe.InRetrospect(e),
+		}
 	}
 	return s
 }

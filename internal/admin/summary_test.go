@@ -94,7 +94,7 @@ func TestJudge(t *testing.T) {
 			!reflect.DeepEqual(*st.Source.Verdict, v.Verdict) {
 			t.Errorf("%s: %+v, and of the source: %+v", name, v, st.Source.Verdict)
 		}
-		if last := v.LastFailover; !last.At.Equal(at(11)) || !strings.HasSuffix(last.Text, "db2 is the source") {
+		if last := v.LastFailover; !last.At.Equal(at(11)) || !strings.HasSuffix(last.Text, "db2 became the source") {
 			t.Errorf("%s: the last failover is %+v", name, last)
 		}
 	}

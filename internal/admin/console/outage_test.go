@@ -138,7 +138,7 @@ func TestFormerSource(t *testing.T) {
 	s.events = []journal.Event{{Time: time.Unix(1700, 0), Kind: journal.FailoverDone, What: "db1 is the source"}}
 	s.st.Replicas, s.list[1].State, s.list[1].Obstacle = nil, &mysqlctl.State{ReadOnly: true}, "it does not replicate"
 	s.notReplicating(health.Finding{Text: "it does not replicate", Command: "kingbus server rejoin db2"})
-	s.check(t, good, "db1 is the source (5 min ago)", "db2 ! is not a replica", "run kingbus server rejoin db2")
+	s.check(t, good, "db1 became the source (5 min ago)", "db2 ! is not a replica", "run kingbus server rejoin db2")
 }
 
 func TestReadOnlySource(t *testing.T) {

@@ -18,7 +18,17 @@ const (
 	switchKey = "switch"
 	// forcedKey is set in the change that begins a forced failover.
 	forcedKey = "forced"
+	// isSource follows the new source in the event of a finished switch. Stored events have it, so it must not change.
+	isSource = " is the source"
 )
+
+// InRetrospect returns the sentence of a switch's last event for a reader who sees it without the later events.
+func InRetrospect(e journal.Event) string {
+	if e.Kind != journal.FailoverDone && e.Kind != journal.SwitchoverDone {
+		return e.What
+	}
+	return strings.Replace(e.What, isSource, " became the source", 1)
+}
 
 // switchOf returns the switch in a value of the settings. It returns the zero value if there is
 // none.
@@ -44,7 +54,7 @@ func switchEvents(before, now roster.Switch, source Source) []journal.Event {
 		e.Kind = begun
 		return []journal.Event{e}
 	case now.Step == roster.StepDone && before.Step != now.Step:
-		what := now.To + " is the source"
+		what := now.To + isSource
 		if now.From != "" {
 			what += " in place of " + now.From
 		}
