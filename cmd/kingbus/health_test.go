@@ -12,6 +12,7 @@ func TestHealth(t *testing.T) {
 		freeAddress(t), "--join")
 	d.want(0, nil, "health")
 	d.want(cli.ExitFailed, []string{"not ready", "kingbus node add"}, "health", "--ready")
+	d.want(cli.ExitFailed, []string{"set primary-listen"}, "health", "--hold-address")
 	d.stop()
 	d.want(cli.ExitFailed, []string{"no kingbus node answers"}, "health")
 }

@@ -271,7 +271,7 @@ func (s *Server) snapshot() api.Status {
 	st := s.cfg.Status()
 	st.Version = s.cfg.Version
 	st.Now = s.cfg.Now().UTC()
-	st.Ready = len(st.Reasons) == 0
+	st.Ready, st.Emergency = len(st.Reasons) == 0, factsOf(st.Source).Forwarding
 	judge(&st, s.journal())
 	if st.Replicas == nil {
 		st.Replicas = []api.Replica{}

@@ -2,13 +2,13 @@
 # Runs the life of a small site with bin/kingbus and the Ansible collection: `make machines-check`. It prints
 # the commands, pauses and notifications of each step, and judges no duration.
 #
-#	test/site/check.sh [distribution|mariadb|mysql|interrupted|replica|upgrade-mariadb[-VERSION]|upgrade-mysql[-VERSION]]…
+#	test/site/check.sh [distribution|address|mariadb|mysql|interrupted|replica|upgrade-mariadb[-VERSION]|upgrade-mysql[-VERSION]]…
 #
-# The first three are the default. An upgrade starts from 0.6.0, unless it names 0.7.0 or 0.8.0.
+# The first four are the default. An upgrade starts from 0.6.0, unless it names 0.7.0 or 0.8.0.
 # With KEEP=1, a failed site stays up for site.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-[ $# -gt 0 ] || set -- distribution mariadb mysql
+[ $# -gt 0 ] || set -- distribution address mariadb mysql
 command -v ansible-playbook >/dev/null || { echo 'site: install ansible-core' >&2; exit 1; }
 
 name=check-$$ work=$(mktemp -d) version=$(bin/kingbus --version | cut -d ' ' -f 2)
@@ -34,6 +34,9 @@ for part; do
 	if [ "$part" = distribution ]; then
 		site up mariadb "$work/kingbus.deb" db1 r1
 		site in source test/site/distribution.sh
+	elif [ "$part" = address ]; then
+		site up mariadb "$work/kingbus.deb"
+		site in source test/site/address.sh
 	elif [[ $part == @(interrupted|replica) ]]; then
 		site up mariadb "$work/kingbus.deb"
 		site in source test/site/life.sh "$part"

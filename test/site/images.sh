@@ -3,10 +3,10 @@
 
 build_images() {
 	local root=$images/$server
-	debian "$images/base" \
-		systemd,systemd-sysv,dbus,iproute2,openssh-server,procps,python3,python3-apt,python3-pymysql,haproxy,sudo,xz-utils bookworm
+	local system=systemd,systemd-sysv,dbus,iproute2,openssh-server,procps,sudo,xz-utils
+	debian "$images/base" $system,python3,python3-apt,python3-pymysql,haproxy,keepalived bookworm
 	fetch_server mysql-8.4
-	[ ! -e "$root.complete" ] || [ ! -e "$root/usr/sbin/cron" ] || return 0
+	[ ! -e "$root.complete" ] || [ ! -e "$root/usr/sbin/keepalived" ] || return 0
 	say "$server in $root"
 	rm -rf "$root" "$root.complete"
 	cp -a "$images/base" "$root"

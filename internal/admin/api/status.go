@@ -36,6 +36,8 @@ type Status struct {
 	Ready bool      `json:"ready"`
 	// Reasons has the reasons why the node is not ready.
 	Reasons []string `json:"reasons,omitempty"`
+	// Emergency means that this node forwards applications without a majority.
+	Emergency bool `json:"emergency,omitempty"`
 	// Verdict answers the first questions of an operator. Older nodes have none.
 	Verdict *verdict.Summary `json:"verdict,omitempty"`
 	Node    Node             `json:"node"`
