@@ -64,7 +64,7 @@ func (c *Case) accountsOf(a Application) []instance.User {
 
 // admits reports whether the server is known to have a usable account for an application.
 func (c *Case) admits(a Application) bool {
-	return c.Knows(instance.Users) && slices.ContainsFunc(c.accountsOf(a), usable)
+	return c.Knows(instance.Users) && slices.ContainsFunc(c.accountsOf(a), c.canLogIn)
 }
 
 // MayShutOut reports whether the result of ShutOut can depend on the Clients of the source.
@@ -75,7 +75,7 @@ func (c *Case) MayShutOut() bool {
 	return slices.ContainsFunc(c.Source.Users.All, func(u instance.User) bool {
 		barred := func(its instance.User) bool { // it can hide a less specific account
 			same := c.Source.Users.Find(its.Name, its.Host)
-			return !usable(its) && (same == nil || usable(*same))
+			return !c.canLogIn(its) && (same == nil || usable(*same))
 		}
 		return c.mayBeApplication(u) && (c.Users.Find(u.Name, u.Host) == nil ||
 			slices.ContainsFunc(c.Users.Named(u.Name), barred) ||
@@ -144,7 +144,7 @@ func noAccount(c *Case) (all Findings) {
 			more = append(more, a.Account)
 			continue
 		}
-		f, why := Finding{Detail: a.Account}, "is missing or locked"
+		f, why := Finding{Detail: a.Account}, "is missing or locked, or lacks its plugin"
 		switch has := c.accountsOf(a); {
 		case len(has) == 0:
 			f.Next = c.copyAdvice(instance.QuoteAccount(a.Account))
@@ -154,20 +154,24 @@ func noAccount(c *Case) (all Findings) {
 		case has[0].Locked:
 			why = "is locked"
 			f.SQL = c.Unlogged("ALTER USER " + instance.QuoteAccount(has[0].String()) + " ACCOUNT UNLOCK")
+		case c.lacksPluginOf(has[0]):
+			why = "needs the authentication plugin " + instance.Literal(has[0].Plugin) + ", which is not active"
+			f.Next = c.pluginAdvice(has[0].Plugin, has[0].String())
 		default:
 			why = "has an expired password"
 			f.Next = "run `" + strings.Join(c.Unlogged("ALTER USER "+instance.QuoteAccount(has[0].String())+
 				" IDENTIFIED BY 'PASSWORD'"), "; ") + "` there"
 		}
 		fails := "cannot"
-		if slices.ContainsFunc(c.AccountsFor(a.Client), usable) {
+		if slices.ContainsFunc(c.AccountsFor(a.Client), c.canLogIn) {
 			fails = "may be unable to"
 		}
 		f.Text = fmt.Sprintf("an application %s log in to it from %s: the account %s %s", fails, a.Host, a.Account, why)
 		all = append(all, f)
 	}
 	return append(all, when(len(more) > 0, Finding{
-		Text:   "more applications cannot log in to it, because their accounts are missing or locked: " + some(more),
+		Text: "more applications cannot log in to it, because their accounts are missing or locked, or lack their " +
+			"plugin: " + some(more),
 		Detail: strings.Join(more, ", "), Next: c.copyAdvice("ACCOUNT"),
 	})...)
 }

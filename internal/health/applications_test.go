@@ -39,10 +39,18 @@ func TestApplicationAccounts(t *testing.T) {
 	replicates := func(grants int) func(*site) {
 		return both(missing, func(s *site) { s.source.Users[0].Replicates, s.source.Users[0].Grants = true, grants })
 	}
+	plugin := func(active string) func(*site) {
+		return both(equal, func(s *site) {
+			s.source.Users[0].Plugin, s.it.Users[0].Plugin = "pam", "pam"
+			s.source.Logins, s.it.Logins = []string{"pam"}, []string{active}
+		})
+	}
 	for name, tc := range map[string]struct {
 		trait func(*site)
 		want  string
 	}{
+		"its plugin is active":      {plugin("PAM"), ""},
+		"its plugin is not active":  {plugin("other"), NoAccount},
 		"equal":                     {equal, ""},
 		"missing":                   {missing, NoAccount},
 		"locked":                    {shopConnects(remote, "%", "%!"), NoAccount},

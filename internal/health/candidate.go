@@ -160,26 +160,6 @@ func notImported(c *Case) Findings {
 	})
 }
 
-// lockedOut: a newer MySQL may not have a plugin on, such as mysql_native_password since 8.4.
-func lockedOut(c *Case) Findings {
-	var missing, accounts []string
-	for _, plugin := range c.Source.Logins {
-		if !slices.Contains(c.Logins, plugin) {
-			missing, accounts = append(missing, instance.Literal(plugin)), append(accounts, c.Stranded[plugin]...)
-		}
-	}
-	plugins := strings.Join(missing, ", ")
-	if _, hidden := c.Hidden(instance.Accounts); hidden {
-		return when(plugins != "",
-			c.unknown(instance.Accounts, "whether accounts use the authentication plugin "+plugins+", which it lacks"))
-	}
-	return when(len(accounts) > 0, Finding{
-		Text: "some accounts may not be able to log in to it: " + some(accounts) + ". The authentication plugin " +
-			plugins + " is not active there",
-		Next: "ALTER USER … IDENTIFIED WITH caching_sha2_password BY …, or switch with --lock-out",
-	})
-}
-
 func eventsStayDisabled(c *Case) (all Findings) {
 	for _, definer := range slices.Sorted(maps.Keys(c.Definers)) {
 		all = append(all, Finding{

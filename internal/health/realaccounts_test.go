@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
 
@@ -107,6 +108,33 @@ func testRealAccounts(s *subject, maria bool) {
 		s.testShortConnections()
 	}
 	s.testLockedAccounts(maria)
+	if maria {
+		s.testMissingPlugin()
+	}
+}
+
+// testMissingPlugin follows each piece of advice for an account of MariaDB whose plugin is not active.
+func (s *subject) testMissingPlugin() {
+	s.exec("INSTALL SONAME 'auth_ed25519'", "CREATE USER erp IDENTIFIED VIA ed25519 USING PASSWORD('secret')")
+	lockedOut := func() health.Findings {
+		return slices.DeleteFunc(health.Judge(health.Case{State: s.withAccounts()}),
+			func(f health.Finding) bool { return f.ID != health.LockedOut })
+	}
+	for _, choice := range []string{"INSTALL", "ALTER USER"} {
+		s.exec("UNINSTALL SONAME 'auth_ed25519'")
+		found := lockedOut()
+		s.says(found, "is not active: erp@%")
+		rig.AdviceOf(s.T, found[0]).Choose(choice).Fill("PASSWORD", "secret").Follow(nil, s.inst)
+		s.says(lockedOut(), "")
+	}
+	erp, err := s.inst.SessionAs(s.Context(), mysqltest.User{Name: "erp", Password: "secret"})
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer func() { _ = erp.Close() }()
+	if err := erp.Exec(s.Context(), "DO 0"); err != nil {
+		s.Fatal(err)
+	}
 }
 
 // testShortConnections: a MySQL shows a client that has no connection now.

@@ -281,10 +281,15 @@ func (f *findings) failover(c Cluster) {
 		return
 	}
 	if c.Facts.Pause > 0 {
-		f.block(health.Finding{
+		paused := health.Finding{
 			ID: "failover_paused", Goals: failover, Text: c.Facts.PauseText(),
 			Command: "kingbus source resume-failover", Next: "or wait until the pause ends by itself",
-		})
+		}
+		if c.Facts.Awaited != "" {
+			paused.Text += ", because the source was about to stop, and " + c.Facts.Awaited
+			paused.Command, paused.Next = "", "start the source, or repair the accounts. Either ends the pause"
+		}
+		f.block(paused)
 	}
 	if c.Facts.Replaced {
 		f.block(health.Finding{

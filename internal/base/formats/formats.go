@@ -49,6 +49,10 @@ const Interrupted = 9
 // Stopping is the data format from which a server can announce its stop.
 const Stopping = 9
 
+// AwaitedSource is the data format from which a handover can pause failovers until the source is back. An older
+// leader would not end that pause.
+const AwaitedSource = 11
+
 // Drain is the data format from which a switchover has the step "drain". An older leader would repeat it for ever.
 const Drain = 10
 
@@ -120,7 +124,10 @@ func settings() []Record {
 		{Setting, "attended", 6, nil, "the automatic failover after which an operator has rejoined a server"},
 		{Setting, "failovers", 7, nil, "the automatic failovers of the hour before the last one"},
 		{Setting, "delay/", 7, nil, "the replication delay of a managed server during its rebuild, by name"},
-		{Setting, "failover-pause", 7, nil, "how long automatic failover is still paused"},
+		{
+			Setting, "failover-pause", 7, map[string]uint16{"server": AwaitedSource, "why": AwaitedSource},
+			"how long automatic failover is still paused, and for which stop of the source",
+		},
 		{Setting, "replica-nodes", 7, nil, "the present and former addresses of nodes that replicas may know"},
 		{
 			Setting, "journal/", 6, map[string]uint16{"servers": 10, "change": 10},

@@ -48,7 +48,8 @@ func (c *countdown) countPause(ctx context.Context) {
 		if passed := time.Since(seen.at); passed >= min(pause.Left, pauseStep) {
 			var rest json.RawMessage
 			if passed < pause.Left {
-				rest = meta.Encode(roster.Pause{ID: pause.ID, Left: pause.Left - passed})
+				pause.Left -= passed
+				rest = meta.Encode(pause)
 			}
 			limited, cancel := context.WithTimeout(ctx, fleet.SlowTime)
 			err := c.fleet.Store.Replace(limited, now, roster.PauseKey, rest)

@@ -50,6 +50,7 @@ func (m *Monitor) survey(ctx context.Context) {
 		}
 		s := m.fleet.Survey(ctx, source)
 		set(s)
+		m.fleet.EndWait(ctx, now, source, s.Likely)
 		if s.Likely != nil {
 			m.surveys.noteBacklog(ctx, m.fleet, *s.Likely)
 		}

@@ -51,7 +51,8 @@ func (f *Fleet) Stopping(ctx context.Context, c mysqlctl.Conn, name string) (boo
 	return st.Uptime < mark.Until, err
 }
 
-// Successor returns the best replica for a switchover from a source.
+// Successor returns the best replica for a switchover from a source that stops. If there is none, failovers may have
+// to wait for that source: see beginWait.
 func (f *Fleet) Successor(ctx context.Context, from mysqlctl.Server) (string, error) {
 	r, done := f.Asking(CheckTime)
 	defer done()
@@ -60,11 +61,15 @@ func (f *Fleet) Successor(ctx context.Context, from mysqlctl.Server) (string, er
 		return "", err
 	}
 	r.judgeAll(ctx, list)
-	list = slices.DeleteFunc(list, func(l Listed) bool { return l.Name == from.Name })
-	for i, l := range list {
+	replicas := slices.DeleteFunc(slices.Clone(list), func(l Listed) bool { return l.Name == from.Name })
+	for i, l := range replicas {
 		if l.Obstacle != "" {
-			list[i].err = fmt.Errorf("%s: %s", l.Name, l.Obstacle)
+			replicas[i].err = fmt.Errorf("%s: %s", l.Name, l.Obstacle)
 		}
 	}
-	return r.best(list, health.BlocksSwitchover)
+	to, err := r.best(replicas, health.BlocksSwitchover)
+	if err != nil {
+		return "", r.beginWait(ctx, list, from, err)
+	}
+	return to, nil
 }

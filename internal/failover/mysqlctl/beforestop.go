@@ -2,7 +2,10 @@ package mysqlctl
 
 import (
 	"context"
+	"errors"
+	"time"
 
+	"kingbus/internal/base/notify"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -20,4 +23,27 @@ func (c Conn) BeforeStop(ctx context.Context) error {
 		return err
 	}
 	return c.disconnect(ctx, map[string]bool{})
+}
+
+// CutOff ends the sessions of applications, and refuses their writes. It waits for their rollbacks until ctx ends.
+// Unlike BeforeStop, it never ends the link of kingbus, so a switchover can follow.
+func (c Conn) CutOff(ctx context.Context) error {
+	for {
+		ended, err := c.cutOffOnce(ctx)
+		if !ended || !wire.IsCode(err, wire.ErLockWaitTimeout) || !notify.Pause(ctx, 100*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+// cutOffOnce also reports whether all sessions have ended. A write that kingbus may not end could run for hours.
+func (c Conn) cutOffOnce(ctx context.Context) (ended bool, err error) {
+	if c.MariaDB() {
+		return true, c.mariaShut(ctx)
+	}
+	err = c.disconnect(ctx, map[string]bool{})
+	if err != nil && !errors.Is(err, ErrSpared) {
+		return false, err
+	}
+	return err == nil, c.closeSource(ctx)
 }

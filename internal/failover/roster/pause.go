@@ -17,13 +17,27 @@ type Pause struct {
 	// ID is random, and new for each command.
 	ID   string        `json:"id"`
 	Left time.Duration `json:"left"`
+	// Server is the source whose handover has begun the pause, and Why is the reason. Both are "" if an operator has
+	// begun it.
+	Server string `json:"server,omitempty"`
+	Why    string `json:"why,omitempty"`
 }
 
-// ReadPause decodes a value of PauseKey. id is "" if there is none.
-func ReadPause(value json.RawMessage) (id string, left time.Duration) {
-	var p Pause
+// Awaited returns why failovers wait for the return of a source, or "".
+func (p Pause) Awaited(source string) string {
+	if p.Server != source {
+		return ""
+	}
+	return p.Why
+}
+
+// PausedByOperator reports whether automatic failover is paused, and not because of a handover.
+func (r *Roster) PausedByOperator() bool { return r.Paused() && r.Pause.Server == "" }
+
+// ReadPause decodes a value of PauseKey. The ID is "" if there is none.
+func ReadPause(value json.RawMessage) (p Pause) {
 	lenient(value, &p)
-	return p.ID, p.Left
+	return p
 }
 
 // Paused reports whether automatic failover is paused.

@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"fmt"
 	"strings"
 	"time"
 )
@@ -21,6 +22,10 @@ type Handover struct {
 	To string `json:"to,omitempty"`
 	// SessionsEnded means that the server may still be the source, and refuses applications until it restarts.
 	SessionsEnded bool `json:"sessions_ended"`
+	// CutOff means that a switchover has failed, and that the sessions of applications were ended for a second one.
+	CutOff bool `json:"cut_off,omitempty"`
+	// Statements counts the statements through the ports that have got no response because of the stop.
+	Statements int `json:"statements,omitempty"`
 	// Reason is why there was no switchover, or what remains to be done after it.
 	Reason string `json:"reason,omitempty"`
 }
@@ -35,6 +40,12 @@ func (h Handover) Text() string {
 	}
 	if h.Reason != "" {
 		text += ": " + strings.ReplaceAll(h.Reason, "\n", "; ")
+	}
+	if h.CutOff && h.To != "" {
+		text += "; the first switchover failed, so the sessions of applications were ended before a second one"
+	}
+	if h.Statements > 0 {
+		text += fmt.Sprintf("; statements through the ports that are cut off: %d", h.Statements)
 	}
 	return text
 }

@@ -90,6 +90,8 @@ func (d *Drainer) Follow(now *roster.Roster) {
 	case changed && q.Step == roster.StepDrain: // the leader may not reach this node with its request
 		d.port.Pause()
 		d.until = time.Now().Add(drainLease)
+	case changed && q.Step == roster.StepCheck && !now.Last().Failover:
+		// A paused port stays so, because a handover makes the source read-only before its second switchover.
 	case !d.until.IsZero() && (changed || time.Now().After(d.until)):
 		d.port.Resume()
 		d.until = time.Time{}

@@ -23,7 +23,8 @@ func (*pausingPort) Await(context.Context, time.Duration) (none primaryproxy.Unf
 func TestDrainer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		at := func(revision, id uint64, step roster.Step) *roster.Roster {
-			values := roster.Change{roster.SwitchKey: roster.EncodeSwitch(roster.Switch{ID: id, Step: step})}
+			sw := roster.Switch{ID: id, Step: step, Failover: id == 3}
+			values := roster.Change{roster.SwitchKey: roster.EncodeSwitch(sw)}
 			return roster.Read(meta.Settings{Revision: revision, Values: values})
 		}
 		var port pausingPort
@@ -50,6 +51,9 @@ func TestDrainer(t *testing.T) {
 			{"a failover", d.Follow, at(7, 3, roster.StepCheck), false},
 			{"a handover without a switchover", ask, at(9, 3, roster.StepDone), true},
 			{"its settings", d.Follow, at(9, 3, roster.StepDone), true},
+			{"the check of its second switchover", d.Follow, at(10, 4, roster.StepCheck), true},
+			{"a check that outlasts the lease", later, at(10, 4, roster.StepCheck), false},
+			{"the check of an ordinary switchover", d.Follow, at(12, 5, roster.StepCheck), false},
 		} {
 			step.do(step.now)
 			if port.paused != step.paused {

@@ -29,11 +29,16 @@ const (
 	electionTime    = 5 * time.Second  // without a majority
 	handoverSeconds = 10               // Switch.Seconds
 	handoverCheck   = 30 * time.Second // for StepCheck, with its hook
+	cutOffTime      = time.Minute      // for the rollback of the writes that are cut off
 	handoverTime    = 2 * time.Minute  // for everything before the sessions end
 )
 
-// HandOver prepares the stop of a server. "" names the one on this node's machine. If the server stays the source,
-// HandOver ends the sessions of its applications. After an error, a stop may confirm commits that kingbus lacks.
+// switchError is the error of a switchover that has left the source in its role.
+type switchError struct{ error }
+
+// HandOver prepares the stop of a server. "" names the one on this node's machine. If a switchover fails, HandOver cuts
+// off the writes, and tries one more. If the server stays the source, HandOver ends the sessions of its applications.
+// After an error, a stop may confirm commits that kingbus lacks.
 func (m *Commands) HandOver(ctx context.Context, name string) (roster.Handover, error) {
 	s, err := m.namedOrLocal(ctx, name)
 	if err != nil {
@@ -49,16 +54,20 @@ func (m *Commands) HandOver(ctx context.Context, name string) (roster.Handover, 
 	before := m.fleet.Now()
 	err = cmp.Or(m.announce(limited, s), m.settle(limited, s))
 	if err == nil && m.mayWrite(s) {
-		err = m.switchAway(limited, s)
+		err = m.switchAway(limited, s, func() error { return nil })
+	}
+	if errors.As(err, new(switchError)) && m.fleet.Host.Link().Followed { // without a link, commits would not end
+		err = m.switchAway(limited, s, func() error {
+			out.CutOff = true
+			out.Statements = m.drainPorts(limited)
+			return m.cutOff(limited, s)
+		})
 	}
 	if err != nil {
 		out.Reason = err.Error()
 	}
-	if m.mayWrite(s) && m.ports != nil { // the server stops anyway, so this cannot wait for a long write
-		left, _ := m.ports.Drain(ctx, routing.DrainFor(m.fleet.Now()))
-		if n := len(left.Sessions); n > 0 {
-			out.Reason += fmt.Sprintf("; statements through the ports that are cut off: %d", n)
-		}
+	if m.mayWrite(s) {
+		out.Statements = max(out.Statements, m.drainPorts(ctx))
 	}
 	if m.mayWrite(s) || m.fleet.Now().Of(s.Name).Unfenced { // commits can also wait at a replaced source
 		out.SessionsEnded = true
@@ -90,14 +99,35 @@ func (m *Commands) announce(ctx context.Context, s mysqlctl.Server) error {
 	return nil
 }
 
-// switchAway begins a switchover, and waits for its end.
-func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server) error {
+// drainPorts lets the statements at the ports finish, and returns how many have not. The server stops anyway, so
+// this cannot wait for a long write.
+func (m *Commands) drainPorts(ctx context.Context) int {
+	if m.ports == nil {
+		return 0
+	}
+	left, _ := m.ports.Drain(ctx, routing.DrainFor(m.fleet.Now()))
+	return len(left.Sessions)
+}
+
+// cutOff does before a second switchover what the stop would do anyway. So no long write can refuse or cancel that
+// switchover, not even one that an application repeats at once. It also lets a replica catch up.
+func (m *Commands) cutOff(ctx context.Context, s mysqlctl.Server) error {
+	ctx, cancel := context.WithTimeout(ctx, cutOffTime)
+	defer cancel()
+	if err := m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return c.CutOff(ctx) }); err != nil {
+		return fmt.Errorf("a switchover has failed, and the writes have not ended for a second one: %w", err)
+	}
+	return nil
+}
+
+// switchAway begins a switchover, and waits for its end. It calls prepare once it has found a replica.
+func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare func() error) error {
 	seen := m.fleet.Now()
 	allowed := func(now *roster.Roster) error {
 		switch {
 		case m.fleet.Host.Variables().Failover != variable.FailoverAuto:
 			return errors.New("failover is not auto")
-		case now.Paused():
+		case now.PausedByOperator():
 			return errors.New("automatic failover is paused")
 		case !now.Same(seen, roster.SwitchKey):
 			return roster.ErrBusy
@@ -110,6 +140,9 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server) error {
 		return err
 	}
 	to, err := m.fleet.Successor(ctx, s)
+	if err == nil {
+		err = prepare()
+	}
 	if err != nil {
 		return err
 	}
@@ -120,10 +153,14 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server) error {
 	if err := cmp.Or(m.settle(ctx, s), err); err != nil { // it may have begun despite an error
 		return err
 	}
-	if sw := m.fleet.Now().Last(); sw != nil && sw.Error != "" {
+	switch sw := m.fleet.Now().Last(); {
+	case sw == nil || sw.Error == "":
+		return nil
+	case sw.Step == roster.StepFailed && sw.To == to:
+		return switchError{errors.New(sw.Error)}
+	default:
 		return errors.New(sw.Error)
 	}
-	return nil
 }
 
 // settle waits until no switch is in progress. It cancels one that has changed nothing yet, if that leads to the

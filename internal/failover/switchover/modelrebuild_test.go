@@ -34,9 +34,14 @@ type past struct {
 	// failsCopy lets each CLONE fail. copies counts them, and cloning is set during one.
 	failsCopy, cloning bool
 	copies             int
+	// accounts adds accounts, plugins and clients; may be nil.
+	accounts func(*instancetest.Server)
 }
 
 func (p past) applyTo(s *instancetest.Server) {
+	if p.accounts != nil {
+		p.accounts(s)
+	}
 	if !p.fewGrants {
 		s.Grants += ", SELECT, INSERT, UPDATE, DELETE, BINLOG_ADMIN, XA_RECOVER_ADMIN"
 	}

@@ -21,16 +21,3 @@ func withBlockedPorts(out Summary, f Facts, s Situation) Summary {
 	out.Writes = Writes{Code: WritesBlocked, Text: text, Next: UnblockNext("the source", f)}
 	return out
 }
-
-// withShutOut corrects a summary for an application whose account is missing or locked at a new source.
-func withShutOut(out Summary, f Facts) Summary {
-	if f.ShutOut == "" || out.Writes.Code != WritesFree {
-		return out
-	}
-	out.Headline = "some applications cannot write to the source"
-	out.Writes = Writes{
-		Code: WritesBlocked, Text: f.ShutOut,
-		Next: "`kingbus check --goal failover` says how to repair the account, or to accept that",
-	}
-	return out
-}

@@ -170,6 +170,8 @@ func obstacle(f Facts) (why, next string) {
 		return bypass + ". No node has a direct connection that would show a crash", bypassNext
 	case bypass != "" && !f.Linked && f.Ending != EndCrash:
 		return "no node has seen a crash, and " + bypass, byHand(f)
+	case f.Awaited != "":
+		return awaitsReturn(f)
 	case f.Pause > 0 && f.Linked:
 		return paused, "wait, or end the pause with `kingbus source resume-failover`"
 	case f.Pause > 0:

@@ -191,7 +191,7 @@ func replacement(v Failover, f Facts) string {
 		return "start the source, or let the other tool promote a server"
 	case f.Emergency:
 		return emergencyNext(f)
-	case v.Code == FailoverBlocked && (f.Ending == EndShutdown || f.Unwatched):
+	case v.Code == FailoverBlocked && (f.Ending == EndShutdown || f.Unwatched || f.Awaited != ""):
 		return v.Next
 	}
 	return byHand(f)

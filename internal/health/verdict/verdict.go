@@ -37,8 +37,9 @@ type Facts struct {
 	Answers bool
 	// Unblock is the SQL with which the source admits blocked hosts again.
 	Unblock string
-	// ShutOut is why an application of the former source cannot log in to this one, or "".
-	ShutOut string
+	// ShutOut is why an application of the former source cannot log in to this one, or "". LockedOut names the
+	// other accounts that cannot, or is "".
+	ShutOut, LockedOut string
 	// Unseen means that the leader cannot read the source's variables now, or has not read them yet.
 	Unseen bool
 	// ClosedBy is the variable that makes the source refuse writes, or "". ClosedSince is when that was
@@ -75,6 +76,8 @@ type Facts struct {
 	Delay    time.Duration
 	// Pause is how long automatic failover is still paused, or 0.
 	Pause time.Duration
+	// Awaited is why a handover has begun that pause, or "".
+	Awaited string
 	// Candidate is the server that would become the source. NoCandidate is why there is none. Both are
 	// empty if the servers were not checked.
 	Candidate, NoCandidate string

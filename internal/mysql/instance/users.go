@@ -38,6 +38,8 @@ const (
 type User struct {
 	Name, Host      string
 	Locked, Expired bool
+	// Plugin is its authentication plugin. It is "" for a role of MariaDB.
+	Plugin string
 	// Replicates means that it has REPLICATION SLAVE, and no global privilege to write.
 	Replicates bool
 	// sums has a checksum of each aspect. It is 0 for a table without rows for the account.
@@ -156,7 +158,7 @@ func usersQuery(c Conn) string {
 	}
 	return briefly(c, strings.Join([]string{
 		"user AS compared", "host", locked, "password_expired = 'Y'", "repl_slave_priv = 'Y' AND insert_priv = 'N'",
-		checksum("plugin, ssl_type"),
+		"plugin", checksum("plugin, ssl_type"),
 		"IF(plugin IN ('mysql_native_password', 'ed25519'), CRC32(SHA2(authentication_string, 256)), " +
 			"LENGTH(authentication_string) > 0)",
 		checksum("max_questions, max_updates, max_connections, max_user_connections"),
@@ -171,7 +173,7 @@ func sumOf(text []byte) uint32 {
 }
 
 func (s *State) readUsers(ctx context.Context, c Conn) error {
-	const fields = 5
+	const fields = 6
 	s.Users = UserTable{}
 	if !s.Controllable() {
 		s.Known &^= Users
@@ -191,7 +193,7 @@ func (s *State) readUsers(ctx context.Context, c Conn) error {
 		if len(row) != fields+int(DatabaseGrants) {
 			return fmt.Errorf("a row of mysql.user has %d columns", len(row))
 		}
-		u := User{Name: string(row[0]), Host: strings.ToLower(string(row[1]))}
+		u := User{Name: string(row[0]), Host: strings.ToLower(string(row[1])), Plugin: string(row[5])}
 		u.Locked, u.Expired, u.Replicates = sumOf(row[2]) == 1, sumOf(row[3]) == 1, sumOf(row[4]) == 1
 		for a := range DatabaseGrants {
 			u.sums[a], t.known[a] = sumOf(row[fields+a]), true

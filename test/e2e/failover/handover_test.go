@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
+	protocol "kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
@@ -62,7 +63,7 @@ func plannedStops(t *testing.T, o mysqltest.Options) {
 		"GRANT INSERT ON d.* TO app")
 	n.Insist("server", "rejoin", "db2")
 	rig.AwaitValue(t, two, "SELECT COUNT(*) FROM mysql.db WHERE user = 'app'", "1")
-	for _, inst := range []*mysqltest.Instance{one, two, two, two} {
+	for _, inst := range []*mysqltest.Instance{one, one, one, two} {
 		address := inst.Addr()
 		book.StartApplication(func() string { return address })
 	}
@@ -95,10 +96,32 @@ func plannedStops(t *testing.T, o mysqltest.Options) {
 	book.AwaitNext()
 	repeaters.Check(two, "a handover")
 	awaitCandidate("db1")
+
+	// A long write costs only its own connection. The other statements through the port still get their responses.
+	long, err := protocol.Dial(t.Context(), rig.RepeaterLogin(n.PrimaryListen, false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer long.Close()
+	ended := make(chan error, 1)
+	go func() {
+		_, err := long.Exec(t.Context(), "INSERT INTO comments (id) VALUES (SLEEP(600))")
+		ended <- err
+	}()
+	const sleeping = "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE 'INSERT%SLEEP(600))'"
+	rig.AwaitValue(t, two, sleeping, "1")
+	stop(two, "db1 is the source, and db2 can stop", "cut off: 1")
+	if err := <-ended; err == nil {
+		t.Error("the long write was confirmed")
+	}
+	book.AwaitNext()
+	repeaters.Check(one, "a handover during a long write")
+	awaitCandidate("db2")
+
 	if need.More(t, false, true) {
 		n.Insist("config", "set", "failover=off")
-		stop(two, "sessions of its applications were ended")
-		repeaters.Check(two, "a stop of the source without a switchover")
+		stop(one, "sessions of its applications were ended")
+		repeaters.Check(one, "a stop of the source without a switchover")
 		n.Insist("config", "set", "failover=auto")
 	}
 	repeaters.Stop()
@@ -107,14 +130,14 @@ func plannedStops(t *testing.T, o mysqltest.Options) {
 	n.Insist("source", "stop")
 	const waiting = "SELECT COUNT(*) >= 3 AND MAX(state LIKE '%semi-sync%') FROM information_schema.processlist " +
 		"WHERE info LIKE 'INSERT%' AND time > 1"
-	rig.AwaitValue(t, two, waiting, "1")
+	rig.AwaitValue(t, one, waiting, "1")
 	confirmed := book.Count()
-	stop(two, "sessions of its applications were ended", "is stopped")
+	stop(one, "sessions of its applications were ended", "is stopped")
 	if more := book.Count() - confirmed; more > 0 {
 		t.Errorf("%d commits were confirmed without an acknowledgement", more)
 	}
 	n.Insist("source", "start")
 	book.AwaitNext()
 	book.Stop()
-	book.Check(two, true)
+	book.Check(one, true)
 }

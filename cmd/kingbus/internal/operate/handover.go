@@ -20,9 +20,12 @@ func serverHandoverCommand(p cli.Process) *cobra.Command {
 		Long: `Prepare the stop of a managed server: the one on this machine, or the one that you name.
 The systemd drop-in of docs/restart.md runs this command before each stop.
 
-The source switches over to the best replica, if failover is auto and not paused. If it
-stays the source, kingbus ends the sessions of its applications, and it refuses writes.
-A server that is about to stop becomes the source only if you name it in a failover. Both
+The source switches over to the best replica, if failover is auto and not paused. If that
+fails, for example because of a long write, kingbus cuts off the writes, and tries once more.
+
+If the server stays the source, kingbus ends the sessions of its applications, and it refuses
+writes. A server that is about to stop becomes the source only if you name it in a failover.
+If applications cannot log in to the replica, automatic failover waits for the source. These
 effects last until the server restarts, or for five minutes. Before an upgrade from 0.6.0
 is finished, writes can resume sooner.`,
 		Example: "  kingbus server handover\n  kingbus server handover db1",
@@ -34,7 +37,7 @@ is finished, writes can resume sooner.`,
 		"do nothing unless systemd is about to stop the running server of this `UNIT`",
 	)
 	out := cli.JSONFlag(cmd, p)
-	cli.StrictFlag(cmd, "the server stays the source, or work is left")
+	cli.StrictFlag(cmd, "the server stays the source, writes were cut off, or work is left")
 	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
 		ask := api.PrepareStop{Server: strings.Join(args, "")}
 		if ask.Server == "" && (len(args) > 0 || c.Local.Admin.URL != "") {
@@ -55,6 +58,7 @@ is finished, writes can resume sooner.`,
 			return fmt.Errorf("NOT PROTECTED: %w", err)
 		}
 		p.DoubtIf(done.SessionsEnded, "there was no switchover")
+		p.DoubtIf(done.To != "" && done.CutOff, "writes were cut off")
 		p.DoubtIf(done.To != "" && done.Reason != "", cli.WorkLeft)
 		return out.Result(done, cli.Printable(done.Text()))
 	})

@@ -1,0 +1,82 @@
+package fleet
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
+	"kingbus/internal/raftlog/meta"
+)
+
+// A handover refuses a replica to which applications cannot log in, but a failover takes it as the last resort. After
+// a planned stop, that would turn a restart into an outage that only an operator can end. So the handover pauses
+// automatic failover, and the leader ends that pause as soon as it is of no use.
+
+// returnTime is how long failovers wait for the source at most.
+const returnTime = 5 * time.Minute
+
+// shutOutOf returns the accounts in use that cannot log in to a server, unless an operator has accepted that.
+func shutOutOf(l Listed) (accounts []string) {
+	for _, f := range l.Findings.Open() {
+		if f.ID == health.NoAccount {
+			accounts = append(accounts, f.Detail)
+		}
+	}
+	return accounts
+}
+
+// onlyShutsOut reports whether logins are the only obstacle to a switchover, and concern an account in use.
+func onlyShutsOut(l Listed) bool {
+	other := func(f health.Finding) bool { return f.ID != health.NoAccount && f.ID != health.LockedOut }
+	return !l.Source && !l.stopping && len(shutOutOf(l)) > 0 &&
+		!slices.ContainsFunc(l.Findings.With(health.BlocksSwitchover|health.BlocksFailover), other)
+}
+
+// beginWait pauses automatic failover if a replica in list has only that obstacle. refusal is why no replica can take
+// over, and beginWait returns it with what follows from it.
+func (r Reader) beginWait(ctx context.Context, list []Listed, source mysqlctl.Server, refusal error) error {
+	i := slices.IndexFunc(list, onlyShutsOut)
+	if i < 0 || r.fleet.Stream.Status().Node.Format < formats.AwaitedSource {
+		return refusal
+	}
+	pause := roster.Pause{ID: rand.Text(), Left: returnTime, Server: source.Name, Why: roster.Clip(
+		"these accounts cannot log in to " + list[i].Name + ": " + strings.Join(shutOutOf(list[i]), ", "))}
+	err := r.rememberShutOut(ctx, list, source.Name) // first, because the leader may not have seen these clients
+	if err == nil {
+		err = r.fleet.Store.PutIf(ctx, roster.PauseKey, meta.Encode(pause),
+			func(now *roster.Roster) bool { return !now.PausedByOperator() })
+	}
+	if err != nil {
+		return fmt.Errorf("%w. A failover may still promote %s, because kingbus cannot pause failovers: %w",
+			refusal, list[i].Name, err)
+	}
+	return fmt.Errorf("%w. So automatic failover waits up to five minutes for the return of %s", refusal, source.Name)
+}
+
+// EndWait ends the pause of a handover if its server is back or replaced, or if a failover would shut out no
+// application. seen are the settings before a survey, and likely is its result. The next call repeats what fails.
+func (f *Fleet) EndWait(ctx context.Context, seen *roster.Roster, source mysqlctl.Server, likely *Listed) {
+	if seen.Pause.Server == "" {
+		return
+	}
+	waits := seen.Pause.Server == source.Name && (likely == nil || len(shutOutOf(*likely)) > 0)
+	if link := f.Host.Link(); waits && link.Followed && !link.Silent() {
+		ctx, cancel := context.WithTimeout(ctx, CheckTime)
+		defer cancel()
+		err := f.Polling().On(ctx, source, func(c mysqlctl.Conn) (err error) {
+			waits, err = f.Stopping(ctx, c, source.Name)
+			return err
+		})
+		waits = waits || err != nil
+	}
+	if !waits {
+		_ = f.Store.Replace(ctx, seen, roster.PauseKey, nil)
+	}
+}

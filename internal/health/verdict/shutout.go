@@ -1,0 +1,26 @@
+package verdict
+
+// withShutOut corrects a summary for accounts that cannot log in to the source. It counts as an outage only if an
+// application has used such an account at the former source.
+func withShutOut(out Summary, f Facts) Summary {
+	switch {
+	case out.Writes.Code != WritesFree:
+	case f.ShutOut != "":
+		out.Headline = "some applications cannot write to the source"
+		out.Writes = Writes{Code: WritesBlocked, Text: f.ShutOut, Next: repairAccount}
+	case f.LockedOut != "":
+		out.Headline += ", but not with each account"
+		out.Writes.Text += ". But at the source, " + f.LockedOut
+		out.Writes.Next = repairAccount
+	}
+	return out
+}
+
+const repairAccount = "`kingbus check --goal failover` says how to repair the account, or to accept that"
+
+// awaitsReturn returns the obstacle and the next step for Facts.Awaited.
+func awaitsReturn(f Facts) (why, next string) {
+	return "kingbus waits for the source to return from its planned stop, because " + f.Awaited,
+		"start the source. If it stays down, run `kingbus source failover`. After five minutes, kingbus " +
+			"does that by itself. `kingbus check --goal failover` says how to repair the accounts"
+}
