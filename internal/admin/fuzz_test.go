@@ -29,6 +29,7 @@ import (
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/token"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
 	"kingbus/test/kit/mutate"
@@ -88,6 +89,11 @@ func (c changedServers) Accepted() health.Accepted                     { return 
 func (c changedServers) Accept(context.Context, health.Findings) error { return c.add() }
 func (c changedServers) Pause(context.Context, time.Duration) error    { return c.add() }
 func (c changedServers) Revoke(context.Context, string) error          { return c.add() }
+
+func (c changedServers) EndDrifts(context.Context, func(backups.Drift) bool, backups.DriftEnd) (backups.Drifts, error) {
+	return nil, c.add()
+}
+
 func (c changedServers) PlanRebuild(context.Context, string) (rejoin.Rebuild, error) {
 	return rejoin.Rebuild{}, nil
 }
