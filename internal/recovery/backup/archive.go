@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/restore/standalone"
+	"kingbus/internal/settings/account"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/catalogue"
@@ -76,7 +77,18 @@ func (a *Archive) Fit(ctx context.Context, set gtid.Set, history int) (restore.F
 	return a.restorer.Fit(ctx, set, history)
 }
 
+// replay lets a server replicate up to a moment. After a crash, the server may only be closed.
 func (a *Archive) replay(
+	ctx context.Context, s *scratch.Server, to restore.Goal, show Progress,
+) (restore.Doubts, error) {
+	doubts, err := a.feed(ctx, s, to, show)
+	if errors.As(err, new(replayCrash)) && ctx.Err() == nil {
+		err = a.explainCrash(ctx, s, to, err, show)
+	}
+	return doubts, err
+}
+
+func (a *Archive) feed(
 	ctx context.Context, s *scratch.Server, to restore.Goal, show Progress,
 ) (doubts restore.Doubts, err error) {
 	l, err := s.Listen()
@@ -85,10 +97,18 @@ func (a *Archive) replay(
 	}
 	feed := a.binlog.Feed(l)
 	report := func(done, all uint64) { show("replaying", "transactions", done, all) }
+	begun := false
+	with := func(ctx context.Context, a account.Account) (mysqlctl.Replication, error) {
+		begun = true
+		return feed.Replication(ctx, a)
+	}
 	err = s.On(ctx, func(c mysqlctl.Conn) (err error) {
-		doubts, err = to.Replay(ctx, c, feed.Replication, report)
+		doubts, err = to.Replay(ctx, c, with, report)
 		return err
 	})
+	if begun && errors.Is(err, scratch.ErrEnded) {
+		err = replayCrash{err}
+	}
 	return doubts, errors.Join(err, feed.Close())
 }
 

@@ -186,6 +186,11 @@ func (r *Restorer) planFor(
 	}
 	g := Goal{History: r.Binlog.Status().Histories.Of(place.Position.File), r: r, place: place, skip: st.how.Skip}
 	doubts, err := g.unrepeatable(ctx, st.Executed, nil, nil)
+	if err != nil {
+		return err
+	}
+	replaces, err := g.doubtReplaces(ctx, c, st.Executed, children{})
+	doubts = append(doubts, replaces...)
 	p.Doubts, p.Warnings = append(p.Doubts, doubts...), append(p.Warnings, doubts.Texts()...)
 	return err
 }

@@ -1,9 +1,11 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -55,6 +57,10 @@ func (g Goal) Replay(
 	if _, err := hidden.read(ctx, c); err != nil {
 		return nil, err
 	}
+	keys := children{}
+	if err := cmp.Or(openChildren(ctx, c, 0), g.readChildren(ctx, c, keys)); err != nil {
+		return nil, err
+	}
 	fulltext, err := fulltextTables(ctx, c)
 	if err != nil {
 		return nil, err
@@ -95,7 +101,11 @@ func (g Goal) Replay(
 	if grown { // the replay has created some
 		statements, err = g.unrepeatable(ctx, backup, hidden, fulltext)
 	}
-	doubts = append(statements, doubts...)
+	var replaces Doubts
+	if err == nil { // the replay may have added keys
+		replaces, err = g.doubtReplaces(ctx, c, backup, keys)
+	}
+	doubts = slices.Concat(statements, replaces, doubts)
 	if errors.Is(err, ErrApply) {
 		err = g.explainApply(ctx, st, err, doubts)
 	}
@@ -132,12 +142,30 @@ func (g Goal) explainApply(ctx context.Context, st looked, err error, doubts Dou
 		return err
 	}
 	next := "--before-gtid"
-	// Without the GTID, the advice is still right.
-	_ = g.eachLacking(ctx, st.Executed, func(_ *scan.Reader, tx *scan.Transaction) (bool, error) {
-		next += " " + tx.GTID.String()
+	if id, err := g.firstLacking(ctx, st.Executed); err == nil { // without the GTID, the advice is still right
+		next += " " + id.String()
+	}
+	return &Refusal{err, "use another backup with --backup, or end the restore with " + next}
+}
+
+// Next returns the first transaction before the moment that a private server lacks. It fails if there is none.
+func (g Goal) Next(ctx context.Context, c mysqlctl.Conn) (gtid.GTID, error) {
+	st, err := c.Replayed(ctx)
+	if err != nil {
+		return gtid.GTID{}, err
+	}
+	return g.firstLacking(ctx, st.Executed)
+}
+
+func (g Goal) firstLacking(ctx context.Context, has gtid.Set) (first gtid.GTID, err error) {
+	err = g.eachLacking(ctx, has, func(_ *scan.Reader, tx *scan.Transaction) (bool, error) {
+		first = tx.GTID
 		return false, nil
 	})
-	return &Refusal{err, "use another backup with --backup, or end the restore with " + next}
+	if err == nil && first.IsZero() {
+		err = errors.New("the server lacks no transaction")
+	}
+	return first, err
 }
 
 // account returns the account for which the binlog ends at the moment.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
@@ -194,6 +195,9 @@ func (r *Restorer) replay(
 		return refuse(st.remedy(), "the server cannot continue: %s", st.Failed)
 	}
 	now, persisted, err := c.Unready(ctx, st.serverID)
+	if err == nil && (begin || len(now) > 0) {
+		err = openChildren(ctx, c, 8*time.Second) // the connection waits 10 s for a response
+	}
 	// A MySQL tries all nodes by itself, but only at the addresses that it was given.
 	moves := begin && st.Waits != "" && (st.maria || st.how.From.Host != "" || !slices.ContainsFunc(st.nodes, st.uses))
 	switch {

@@ -174,6 +174,8 @@ func (f *fake) Query(_ context.Context, sql string) (*wire.Result, error) {
 			persisted = "1"
 		}
 		return result("text persisted", []string{f.variables["init_replica"], persisted})
+	case strings.Contains(sql, "referential_constraints"):
+		return result("db name")
 	case strings.Contains(sql, "AS visible"):
 		return result("visible newest logs", []string{"1", f.newest, "1"})
 	case strings.Contains(sql, "SELECT table_schema") && f.old != "":

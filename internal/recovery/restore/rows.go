@@ -25,7 +25,7 @@ type Selection interface {
 
 // ReplayRows brings some tables of a private server to the moment, and leaves the others and the GTIDs as they are.
 // The Survey of the replay must have no obstacle for them, and no other table may refer to them. The doubts are
-// those that Replay finds in the same DDL. After an error, the tables are at no known moment.
+// those that Replay finds in the same DDL and rows. After an error, the tables are at no known moment.
 func (g Goal) ReplayRows(
 	ctx context.Context, c mysqlctl.Conn, backup gtid.Set, s *Survey, only Selection, show func(binlog.Position),
 ) (doubts Doubts, err error) {
@@ -38,6 +38,11 @@ func (g Goal) ReplayRows(
 			return nil, err
 		}
 	}
+	replaces, err := g.doubtReplaces(ctx, c, backup, children{})
+	if err != nil {
+		return nil, err
+	}
+	doubts = append(doubts, replaces...)
 	w, err := NewRowWriter(ctx, c)
 	if err == nil {
 		_, err = c.Exec(ctx, "SET sql_log_bin = 0")
@@ -117,6 +122,9 @@ type RowWriter struct {
 // NewRowWriter prepares a session. Its BINLOG statements also change foreign_key_checks and timestamp there.
 func NewRowWriter(ctx context.Context, c mysqlctl.Conn) (*RowWriter, error) {
 	_, err := c.Exec(ctx, "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'")
+	if err == nil {
+		err = openChildren(ctx, c, 0)
+	}
 	return &RowWriter{conn: c}, err
 }
 

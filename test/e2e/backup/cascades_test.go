@@ -306,7 +306,8 @@ func (u *undoer) behind() {
 		[]string{"--archive", "file://" + stale}, u.archive[2:]), "the archive stays behind the source")
 }
 
-// TestLoggedCascades: MySQL 9.7 logs its cascades, so the flag needs no backup.
+// TestLoggedCascades: MySQL 9.7 logs its cascades, so the flag needs no backup. But a replay of its REPLACE
+// loses the children.
 func TestLoggedCascades(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -315,4 +316,18 @@ func TestLoggedCascades(t *testing.T) {
 	want := u.dump("shop", shopTables...)
 	u.restore(u.commit("DELETE FROM users WHERE id = 5"))
 	u.undone(want)
+
+	u.execute(u.app, `CREATE TABLE p (id INT PRIMARY KEY, v INT); INSERT INTO p VALUES (1, 1), (2, 2);
+		CREATE TABLE c (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE);
+		CREATE TABLE g (c INT, FOREIGN KEY (c) REFERENCES c (id) ON DELETE SET NULL); INSERT INTO c VALUES (1, 1)`)
+	made := u.create(u.source)
+	u.execute(u.app, `BEGIN; DELETE FROM p WHERE id = 2; INSERT INTO p VALUES (2, 3); COMMIT;
+		REPLACE INTO p VALUES (3, 3); REPLACE INTO g VALUES (1)`)
+	replace := u.commit("REPLACE INTO p VALUES (1, 9)")
+	u.awaitArchive()
+	doubts := u.site.restore(made, "--to", "latest").Doubts
+	if len(doubts) != 1 || doubts[0].Kind != "replace" || !slices.Equal(doubts[0].GTIDs, []string{replace}) {
+		t.Fatalf("the doubts are %v", doubts)
+	}
+	rig.Wants(t, doubts[0].Text, "`shop`.`c`, `shop`.`g` may lack")
 }

@@ -168,6 +168,9 @@ var ErrDiskFull = errors.New("a disk is full")
 // ErrCorruptPage means that a program has reported a corrupt page of InnoDB.
 var ErrCorruptPage = errors.New("a page is corrupt")
 
+// ErrEnded means that a program has failed or was killed, and has reported neither of the causes above.
+var ErrEnded = errors.New("has ended")
+
 const freeSpace = "Free some space, or choose a directory on another disk"
 
 // failure describes a process that has ended.
@@ -181,7 +184,7 @@ func (p *process) failure() error {
 	case p.err == nil:
 		return fmt.Errorf("%s has ended. Its log says:%s", p.name, p.log.quote())
 	}
-	return fmt.Errorf("%s has ended (%w). Its log says:%s", p.name, p.err, p.log.quote())
+	return fmt.Errorf("%s %w (%w). Its log says:%s", p.name, ErrEnded, p.err, p.log.quote())
 }
 
 // said reports whether the end of the output has a text. p may be nil.

@@ -80,12 +80,13 @@ const (
 	account  = userName + "@localhost"
 )
 
-// Server is a running scratch server. Stop and Close must not run at the same time as other methods.
+// Server is a running scratch server. Restart, Stop and Close must not run at the same time as other methods.
 type Server struct {
 	cfg       Config
 	run, temp *Dir // run has a short path, for the socket
 	port      *net.TCPListener
 	password  string
+	command   Command // of process
 	process   *process
 }
 
@@ -190,10 +191,12 @@ func (s *Server) start(ctx context.Context) (err error) {
 }
 
 // launch starts the process of the server, and waits until it accepts connections.
-func (s *Server) launch(ctx context.Context, c Command) (err error) {
-	if s.process, err = c.start(); err != nil {
+func (s *Server) launch(ctx context.Context, c Command) error {
+	p, err := c.start()
+	if err != nil {
 		return err
 	}
+	s.command, s.process = c, p
 	for {
 		err := mysqlctl.Dialer(s.Dial).On(ctx, s.Target(), func(mysqlctl.Conn) error { return nil })
 		switch {
@@ -207,6 +210,14 @@ func (s *Server) launch(ctx context.Context, c Command) (err error) {
 			return fmt.Errorf("%w. Its log says:%s", err, s.process.log.quote())
 		}
 	}
+}
+
+// Restart kills the server, and starts it with more options.
+func (s *Server) Restart(ctx context.Context, args ...string) error {
+	s.process.kill()
+	c := s.command
+	c.Args = slices.Concat(c.Args, args)
+	return s.launch(ctx, c)
 }
 
 // detach removes the channels of a MySQL. Those of a MariaDB are in identityFiles.
