@@ -42,7 +42,7 @@ func harmless() map[string][]string {
 		"needs a cluster from init, new in 0.4.0":   {"init", "join", "node token", "node certificate"},
 		"restores without a node": {
 			"--archive",
-			"--archive-end", "--store-wait",
+			"--archive-end", "--accept-archive-end", "--store-wait",
 			"--archive-identity-file",
 			"--mysql-listen",
 			"--unlogged-gtids", "restore into", "restore table",

@@ -65,6 +65,7 @@ func (s *Server) sourceRoutes() []route {
 		s.serveAction(api.OpResetSource, s.resetSource),
 		serveChange(s, api.OpStartSource, s.startSource),
 		s.serveAction(api.OpStopSource, s.stopSource),
+		s.serveAction(api.OpLeaveSource, s.leaveSource),
 		serveLines(s, api.OpBeginHistory, s.newHistory),
 		serveExchange(s, api.OpBeginEmergency, s.beginEmergency),
 		serveExchange(s, api.OpTestNotifications, s.testNotifications),

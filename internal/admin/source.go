@@ -16,6 +16,7 @@ type Follow interface {
 	Change(ctx context.Context, c follow.Change) error
 	Start(ctx context.Context, until string) error
 	Stop(ctx context.Context) error
+	Leave(ctx context.Context) error
 	Reset(ctx context.Context) error
 }
 
@@ -30,7 +31,7 @@ func (s *Server) source(*http.Request) (api.Followed, error) {
 	}
 	return api.Followed{
 		Said: now.Change(), HasPassword: now.Password != "", Stopped: now.Stopped, Until: now.Until,
-		Keys: keys, Link: s.snapshot().Source,
+		Left: now.Left, Keys: keys, Link: s.snapshot().Source,
 	}, nil
 }
 
@@ -64,6 +65,10 @@ func (s *Server) stopSource(ctx context.Context, _ *http.Request) (string, error
 		err = nil
 	}
 	return "stop replication from the source", err
+}
+
+func (s *Server) leaveSource(ctx context.Context, _ *http.Request) (string, error) {
+	return "stop replication from the source, and end the binlog on purpose", s.cfg.Follow.Leave(ctx)
 }
 
 func (s *Server) resetSource(ctx context.Context, _ *http.Request) (string, error) {

@@ -23,6 +23,10 @@ func (n *Node) startArchive() error {
 	n.archiver.Prepare(archiving.Progress{
 		CommitsWait: n.semi.Awaited, Received: n.uplink.ReceivedUntil, CurrentUntil: n.witness.CurrentUntil,
 		Protecting: func() uint16 { return n.rehearsal.Load().Protecting() },
+		Left: func() bool {
+			source, _, err := n.follow.Setting()
+			return err == nil && source.Left
+		},
 	})
 	if n.cfg.Archive.URL == "" {
 		n.repeat("watch of the archive", archiving.AbsenceEvery, n.archiver.WatchAbsence())

@@ -24,6 +24,8 @@ var (
 		takes("a request to start replication"), optionalBody)
 	OpStopSource = action("POST /api/v1/source/stop", "stopSource", MayChange,
 		"Stop replication on all nodes, until it is started again (STOP REPLICA)")
+	OpLeaveSource = action("POST /api/v1/source/leave", "leaveSource", MayChange,
+		"Stop replication, and record that the archive ends on purpose, until replication is started again")
 	OpBeginHistory = lines[history.Request, HistoryLine]("POST /api/v1/source/new-history", "beginHistory", MayChange,
 		"Follow a source that does not continue the binlog, in a new history (START NEW HISTORY). The response has "+
 			"one line with the plan or the error",
@@ -69,6 +71,8 @@ type Followed struct {
 	// Stopped is true while replication is stopped for the whole cluster. Only an explicit start
 	// ends this.
 	Stopped bool `json:"stopped"`
+	// Left is true if replication was stopped on purpose and for good, as by `kingbus server leave`.
+	Left bool `json:"left,omitempty"`
 	// Until is the position where replication stops, or has stopped. It is "" if there is none.
 	Until string `json:"until,omitempty"`
 	// Keys are the pinned keys of the source and the managed servers, by address.

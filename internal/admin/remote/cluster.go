@@ -38,14 +38,14 @@ func (c Cluster) View(ctx context.Context) (prepare.View, error) {
 	view := prepare.View{
 		Source: s.Address, Stopped: followed.Stopped, Executed: st.Stream.Executed, Purged: st.Stream.Purged,
 		UUID: st.Node.ServerUUID, ServerID: st.Node.ServerID, Voters: st.Cluster.Voters(),
-		Problem: strings.TrimSuffix(s.Error+"; "+s.NextStep, "; "), Format: st.Cluster.Format,
+		Problem: strings.TrimSuffix(s.Error+"; "+s.NextStep, "; "), Format: st.Cluster.Format, Left: followed.Left,
 	}
 	if user := followed.Said.User; user != nil {
 		view.User = *user
 	}
 	view.Plaintext = s.TLSMode == wire.TLSDisabled.String()
 	if st.Archive != nil {
-		view.ArchiveError = st.Archive.Error
+		view.Archive, view.ArchiveFinal, view.ArchiveError = true, st.Archive.Final, st.Archive.Error
 	}
 	if v := st.Verdict; v != nil && v.Syncs != nil {
 		view.MaySkip, view.SkipsBinlogSync = true, v.Syncs.Code == verdict.SyncsInnoDB
@@ -267,6 +267,11 @@ func (c Cluster) Remove(ctx context.Context, name string) error {
 // Stop implements prepare.Cluster.
 func (c Cluster) Stop(ctx context.Context) error {
 	return api.OpStopSource.Call(ctx, c.Client)
+}
+
+// Leave implements prepare.Running.
+func (c Cluster) Leave(ctx context.Context) error {
+	return api.OpLeaveSource.Call(ctx, c.Client)
 }
 
 // SetPriority implements prepare.Cluster.

@@ -72,6 +72,9 @@ const Scheduler = 9
 // ArchivedClock is the data format from which the archive has the offset of the source's clock.
 const ArchivedClock = 9
 
+// FinalArchive is the data format from which the cluster and its archive record that the binlog ends on purpose.
+const FinalArchive = 11
+
 // SlotPrefix is the prefix of the keys of slots. The name of the slot follows it.
 const SlotPrefix = "slots/"
 
@@ -95,7 +98,10 @@ func settings() []Record {
 			Setting, "account/", 2, map[string]uint16{"replay": Replay, "tables": 8, "reads_login": 8, "retained": 8},
 			"an account, by `USER@HOST`",
 		},
-		{Setting, "source", 2, map[string]uint16{"compression": 3, "zstd_level": 3}, "the source to follow"},
+		{
+			Setting, "source", 2, map[string]uint16{"compression": 3, "zstd_level": 3, "left": FinalArchive},
+			"the source to follow",
+		},
 		{Setting, VariablesKey, 2, nil, "the values of the [variables](#variables), by name"},
 		{Setting, "reads/", 3, nil, "the privileges of an account for forwarded reads, by `USER@HOST`"},
 		{Setting, "source-public-key", 3, nil, "the fingerprint of the source's TLS key"},
@@ -282,6 +288,7 @@ func reports() []Record {
 				"status.backups.failed_backups": 10, "status.backups.failures": 10, "status.backups.suspects": 10,
 				"status.backups.drifted": Drifts, "status.backups.settled": Drifts,
 				"status.incomplete": 7, "status.upkeep": 7, "own.retention.long_term": LongTerm,
+				"status.final": FinalArchive,
 			},
 			"the status of the archive, and the node's own settings for it",
 		},
@@ -352,12 +359,16 @@ func objects() []Record {
 			map[string]uint16{
 				"complete": 7, "retention": Backups, "retention.long_term": LongTerm, "backup_overdue": 8,
 				"format": 7, "oldest": 7, "ends": 7, "copy": 7, "owner.format": 7, "clock_ahead": ArchivedClock,
+				"final": FinalArchive,
 			},
 			"what the cluster knows about its binlog beyond the files; also its lease",
 		},
 		{
 			Object, "histories/", 7,
-			map[string]uint16{"retention.long_term": LongTerm, "backup_overdue": 8, "clock_ahead": ArchivedClock},
+			map[string]uint16{
+				"retention.long_term": LongTerm, "backup_overdue": 8, "clock_ahead": ArchivedClock,
+				"final": FinalArchive,
+			},
 			"a lasting copy of the first state with each history or import",
 		},
 		{

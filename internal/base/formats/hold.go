@@ -30,6 +30,7 @@ func Waiting(format uint16) (out []string) {
 		{LeaderStarts, "the options that keep the shutdown of a MariaDB replica from hanging"},
 		{ArchivedClock, "the source's clock in the archive"},
 		{Drifts, "the lasting record of a failed backup test, and the preference for backups of known servers"},
+		{FinalArchive, "the record of `kingbus server leave` that the archive ends on purpose"},
 	} {
 		if feature.since > format {
 			out = append(out, feature.text)

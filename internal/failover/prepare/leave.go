@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
 	"kingbus/internal/replication/semisync"
@@ -71,6 +72,7 @@ func NewLeave(ctx context.Context, o LeaveOptions) (*Plan, error) {
 	}
 	l.planConfiguration()
 	l.planRelease(managed)
+	l.planEnd()
 	return p, l.planDrop(ctx)
 }
 
@@ -227,7 +229,7 @@ func (l *leaving) planConfiguration() {
 	}
 }
 
-// planRelease removes the managed servers, and ends the link.
+// planRelease removes the managed servers.
 func (l *leaving) planRelease(managed []mysqlctl.Server) {
 	src := l.source()
 	remove := func(name string) {
@@ -254,9 +256,63 @@ func (l *leaving) planRelease(managed []mysqlctl.Server) {
 		l.addBatch(src, what, "SET PERSIST_ONLY super_read_only = "+src.Variables["super_read_only"]+
 			", PERSIST_ONLY read_only = "+src.Variables["read_only"])
 	}
+}
+
+// notFinal is the warning for an archive that does not record its end.
+const notFinal = "the archive does not record that it ends on purpose, because %s. So searches and restores will " +
+	"say that it may lack transactions, unless they get --accept-archive-end"
+
+// planEnd ends the link. If kingbus then has all transactions of the source, the archive ends on purpose.
+func (l *leaving) planEnd() {
+	src := l.source()
+	hasAll := !src.Executed.IsEmpty() && src.Errant(l.view.Executed).IsEmpty()
+	final := Step{What: "wait until the archive has the end of the binlog", run: l.awaitFinal}
+	switch {
+	case !l.view.Archive || l.view.Left && l.view.ArchiveFinal:
+	case l.view.Left:
+		l.add(final)
+	case l.view.Format < formats.FinalArchive:
+		l.warn(notFinal, fmt.Sprintf("that needs data format %d", formats.FinalArchive))
+	case !l.view.Connected && !hasAll:
+		l.warn(notFinal, "kingbus does not follow "+src.Name+", and may lack its last transactions")
+	default:
+		l.add(Step{What: "stop following " + src.Name + ", and end the binlog on purpose", run: l.end})
+		l.add(final)
+		return
+	}
 	if !l.view.Stopped {
 		l.addRequest("stop following "+src.Name, l.Cluster.Stop, command("source", "stop"))
 	}
+}
+
+// end stops the link after kingbus has caught up. The servers must also be able to leave a cluster that cannot.
+func (l *leaving) end(ctx context.Context, op Operator) error {
+	stop := l.Cluster.Leave
+	if l.view.Connected {
+		limited, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		if l.catchUp(limited, op) != nil && ctx.Err() == nil {
+			op.Note(fmt.Sprintf(notFinal, "kingbus has not caught up with "+l.Source))
+			stop = l.Cluster.Stop
+		}
+	}
+	return awaitFor(ctx, op, 2*shortPatience, stop)
+}
+
+// awaitFinal waits for the archive, because the operator may stop the nodes next. The servers do not depend on it.
+func (l *leaving) awaitFinal(ctx context.Context, op Operator) error {
+	err := await(ctx, op, func(ctx context.Context) error {
+		view, err := l.Cluster.View(ctx)
+		if err == nil && view.Left && !view.ArchiveFinal {
+			err = errors.New(cmp.Or(view.ArchiveError, "the archive lacks the end of the binlog"))
+		}
+		return err
+	})
+	if err != nil && ctx.Err() == nil {
+		op.Note(fmt.Sprintf("%v. Keep the nodes running until `kingbus status` shows that the archive has caught up",
+			err))
+	}
+	return context.Cause(ctx)
 }
 
 // awaitIndependent reads the source again, because it may have restarted.

@@ -2,9 +2,12 @@ package prepare
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 
+	"kingbus/internal/base/formats"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -36,6 +39,36 @@ func TestLeavePartial(t *testing.T) {
 		err := l.lookAtChannel(t.Context(), replica)
 		if err == nil || strings.Contains(err.Error(), "table grants") != want {
 			t.Errorf("%s has table grants: got %v", user, err)
+		}
+	}
+}
+
+// TestLeaveEnd: the archive ends on purpose only if kingbus can have all transactions of the source.
+func TestLeaveEnd(t *testing.T) {
+	all, _ := gtid.ParseSet("3e11fa47-71ca-11e1-9e33-c80aa9429562:1-9")
+	const now, stop, final = formats.FinalArchive, "stop following db1", "wait until the archive"
+	for name, tc := range map[string]struct {
+		view  View
+		steps []string
+		warns bool
+	}{
+		"connected":      {View{Archive: true, Format: now, Connected: true}, []string{stop + ", and", final}, false},
+		"stopped, whole": {View{Archive: true, Format: now, Stopped: true, Executed: all}, []string{stop, final}, false},
+		"stopped early":  {View{Archive: true, Format: now, Stopped: true}, nil, true},
+		"no link":        {View{Archive: true, Format: now}, []string{stop}, true},
+		"held":           {View{Archive: true, Format: now - 1, Connected: true}, []string{stop}, true},
+		"no archive":     {View{Format: now, Connected: true}, []string{stop}, false},
+		"interrupted":    {View{Archive: true, Format: now, Stopped: true, Left: true}, []string{final}, false},
+		"done":           {View{Archive: true, Format: now, Stopped: true, Left: true, ArchiveFinal: true}, nil, false},
+	} {
+		source := new(server)
+		source.Name, source.Executed = "db1", all
+		l := leaving{Plan: &Plan{servers: []*server{source}, view: tc.view}}
+		l.Cluster = afterRewind{}
+		l.planEnd()
+		begins := func(s Step, text string) bool { return strings.HasPrefix(s.What, text) }
+		if !slices.EqualFunc(l.Steps, tc.steps, begins) || (len(l.Warnings) > 0) != tc.warns {
+			t.Errorf("%s: got %+v and %q", name, l.Steps, l.Warnings)
 		}
 	}
 }

@@ -41,6 +41,8 @@ type Running interface {
 	Automatic(ctx context.Context) ([]string, error)
 	TurnOff(ctx context.Context, settings []string) error
 	Remove(ctx context.Context, name string) error
+	// Leave is Stop, and also records that the binlog ends on purpose.
+	Leave(ctx context.Context) error
 }
 
 var errSwitching = errors.New("a switchover or failover is in progress; `kingbus source switch` shows it")

@@ -85,6 +85,9 @@ type View struct {
 	Plaintext bool
 	// Problem is why the leader is not connected, if that is known.
 	Problem string
+	// Left means that the binlog ends on purpose. Archive means that the cluster has one, and ArchiveFinal that
+	// the archive has reached and recorded that end.
+	Left, Archive, ArchiveFinal bool
 	// ArchiveError is why the cluster cannot use its archive, or "".
 	ArchiveError string
 	// Executed are the transactions that the cluster has got. It cannot send those in Purged.

@@ -68,6 +68,7 @@ type Progress struct {
 	CommitsWait  func() bool
 	Received     func() time.Time
 	CurrentUntil func(time.Time) time.Time
+	Left         func() bool
 	Protecting   func() uint16
 }
 
@@ -91,6 +92,7 @@ func (a *Archiver) prepareUploads(p Progress) {
 		CommitsWait:  p.CommitsWait,
 		Received:     p.Received,
 		CurrentUntil: p.CurrentUntil,
+		Left:         p.Left,
 		Peers:        a.Peers,
 		Protecting:   p.Protecting,
 		Log:          a.Log.With("part", "archive"),

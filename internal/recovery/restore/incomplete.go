@@ -20,6 +20,9 @@ type Ending struct {
 	Complete time.Time
 	// Reaches returns nil if that is also true for the given time. It may wait for the cluster to say so.
 	Reaches func(context.Context, time.Time) error
+	// Final means that the binlog ends there on purpose. Accepted means that the operator accepts the end, however
+	// old it is.
+	Final, Accepted bool
 	// Warnings are for each plan.
 	Warnings []string
 }

@@ -250,6 +250,14 @@ func (s *Store) Stop(ctx context.Context) error {
 	})
 }
 
+// Leave stops replication, and records that the binlog ends on purpose. The errors are those of meta.Decide.
+func (s *Store) Leave(ctx context.Context) error {
+	return s.decide(ctx, func(now Setting) (Setting, error) {
+		now.Stopped, now.Left = true, true
+		return now, nil
+	})
+}
+
 // StopIf stops replication if the setting still equals as. The errors are those of meta.Decide.
 func (s *Store) StopIf(ctx context.Context, as Setting) error {
 	return s.decide(ctx, func(now Setting) (Setting, error) {
@@ -277,6 +285,6 @@ func (s *Store) Reset(ctx context.Context) error {
 		if !now.Stopped && s.configured(now) {
 			return now, ErrRunning
 		}
-		return Setting{Stopped: now.Stopped}, nil
+		return Setting{Stopped: now.Stopped, Left: now.Left}, nil
 	})
 }

@@ -23,6 +23,8 @@ const Key = "source"
 type Setting struct {
 	// Stopped means that no node follows the source.
 	Stopped bool `json:"stopped,omitempty"`
+	// Left means that the binlog ends on purpose, because the servers have left kingbus. It ends with Stopped.
+	Left bool `json:"left,omitempty"`
 
 	Host string `json:"host,omitempty"`
 	Port uint16 `json:"port,omitempty"`
@@ -136,6 +138,7 @@ func Decode(b json.RawMessage) (Setting, error) {
 
 // Encode returns the value of Key, or nil for the zero Setting.
 func (s Setting) Encode() json.RawMessage {
+	s.Left = s.Left && s.Stopped
 	if s == (Setting{}) {
 		return nil
 	}

@@ -121,3 +121,24 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+// TestLeave: the record lasts until replication starts in any way, and a later stop does not bring it back.
+func TestLeave(t *testing.T) {
+	ctx, s := t.Context(), NewStore(&keeper{}, true, func() bool { return true })
+	for i, step := range []struct {
+		do   func() error
+		left bool
+	}{
+		{func() error { return s.Leave(ctx) }, true},
+		{func() error { return s.Reset(ctx) }, true},
+		{func() error { return s.Start(ctx, "") }, false},
+		{func() error { return s.Stop(ctx) }, false},
+		{func() error { return s.Leave(ctx) }, true},
+		{func() error { return s.Replace(ctx, Change{Host: new("h")}) }, false},
+	} {
+		err := step.do()
+		if now, _, _ := s.Setting(); err != nil || now.Left != step.left {
+			t.Errorf("step %d: %+v, %v", i, now, err)
+		}
+	}
+}

@@ -51,6 +51,8 @@ type State struct {
 	Ends []binlog.Position `json:"ends,omitempty"`
 	// Complete is a time by the source's clock. The binlog up to Ends has all that was committed before it.
 	Complete time.Time `json:"complete,omitzero"`
+	// Final means that the binlog ends on purpose at Ends, because the servers have left kingbus.
+	Final bool `json:"final,omitempty"`
 	// Copy is the object in histories/ with the same histories and imports, if there are any.
 	Copy string `json:"copy,omitempty"`
 }

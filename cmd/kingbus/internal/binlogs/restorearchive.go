@@ -25,12 +25,16 @@ import (
 // UnloggedFlag names the GTIDs that are in no binlog, for a restore and for `kingbus recover`.
 const UnloggedFlag = "unlogged-gtids"
 
+// acceptEndFlag accepts that an archive ends long ago.
+const acceptEndFlag = "accept-archive-end"
+
 // archiveRestore has the flags of `kingbus restore --archive`.
 type archiveRestore struct {
 	settings config.Archive
 	listen   string
 	unlogged string
 	end      string
+	accept   bool
 }
 
 // restoreArchiveFlags adds these flags to a command.
@@ -47,6 +51,8 @@ func restoreArchiveFlags(cmd *cobra.Command) *archiveRestore {
 		"docs/limits/upgrade.md")
 	flags.StringVar(&a.end, "archive-end", "", "read the archive only up to the end of this binlog `file`, if later "+
 		"objects are missing or corrupted")
+	flags.BoolVar(&a.accept, acceptEndFlag, false, "with --to latest: have no doubt if the archive ends long ago, "+
+		"as a copy does")
 	return a
 }
 
@@ -55,8 +61,8 @@ func (a *archiveRestore) check(cmd *cobra.Command, plan api.PlanRestore) (direct
 	if !cmd.Flags().Changed("archive") {
 		if *a != (archiveRestore{}) {
 			return false, cli.UsageError(
-				"--archive-identity-file, --archive-end, --mysql-listen and --%s need --archive URL",
-				UnloggedFlag,
+				"--archive-identity-file, --archive-end, --%s, --mysql-listen and --%s need --archive URL",
+				acceptEndFlag, UnloggedFlag,
 			)
 		}
 		return false, nil
@@ -96,7 +102,7 @@ func (a *archiveRestore) run(ctx context.Context, r *restoring, plan api.PlanRes
 
 // config returns how the flags let the archive be read.
 func (a *archiveRestore) config() (cfg standalone.Config, err error) {
-	cfg.Listen, cfg.End = a.listen, a.end
+	cfg.Listen, cfg.End, cfg.AcceptEnd = a.listen, a.end, a.accept
 	if cfg.Unlogged, err = gtid.ParseAnySet(a.unlogged); err != nil {
 		return cfg, cli.UsageError("--%s: %v", UnloggedFlag, err)
 	}

@@ -59,7 +59,8 @@ it is read-only, and its event scheduler is off. After an interruption, run the 
 The account needs these privileges ON *.*:
 ` + mysqlctl.ReplayGrants + `.
 With ` + mysqlctl.ReplayCheckGrants + `, the command also finds old tables, disabled events and
-open XA transactions. On MariaDB, the account needs these, and EVENT to find disabled events:
+open XA transactions, and avoids a crash of MySQL 8 in cascades.
+On MariaDB, the account needs these, and EVENT to find disabled events:
 ` + mysqlctl.MariaReplayGrants + `.`
 
 // restoreCommand returns the group. It also runs the forms without a subcommand, whose flags are hidden.
@@ -168,8 +169,8 @@ func keepRestoreFlags(cmd *cobra.Command, help map[string]string, own ...string)
 	cmd.ResetFlags()
 	cmd.Flags().SortFlags = false
 	for _, name := range slices.Concat([]string{"to", "before-gtid", "dry-run"}, own, []string{
-		"config", "archive", "archive-identity-file", "archive-end", "skip-gtid", "history", UnloggedFlag, "store-wait",
-		"json", "strict",
+		"config", "archive", "archive-identity-file", "archive-end", acceptEndFlag, "skip-gtid", "history",
+		UnloggedFlag, "store-wait", "json", "strict",
 	}) {
 		flag := all.Lookup(name)
 		flag.Usage = cmp.Or(help[name], flag.Usage)

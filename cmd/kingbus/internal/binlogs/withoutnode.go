@@ -56,6 +56,7 @@ type binlogOrigin struct {
 	passwordFile string
 	places       optionfile.Places
 	noDefaults   bool
+	acceptEnd    bool
 	// askedPassword means that the password is not that of an option file.
 	askedPassword bool
 	// unset means that no flag, variable or file has named a node.
@@ -79,6 +80,8 @@ func originFlags(cmd *cobra.Command, p cli.Process, userHelp string) *binlogOrig
 	flags.StringVar(&o.archive.URL, "archive", "", "without a node: s3://BUCKET/PREFIX?region=NAME or file:///DIR")
 	flags.StringVar(&o.archive.IdentityFile, "archive-identity-file", "",
 		"with --archive: file with the private key for an encrypted archive")
+	flags.BoolVar(&o.acceptEnd, acceptEndFlag, false, "with --archive: do not warn if the archive ends before the "+
+		"range, as a copy does")
 	o.ask = cli.AskFlags(cmd, p)
 	return o
 }
@@ -115,7 +118,7 @@ func (o *binlogOrigin) reader() (r binlogReader, err error) {
 		return nil, cli.UsageError("--ssl-ca needs --server")
 	case o.noDefaults && o.given("defaults-file", "login-path"):
 		return nil, cli.UsageError("--no-defaults cannot be used with --defaults-file or --login-path")
-	case o.given("archive", "archive-identity-file") && o.archive.URL == "":
+	case (o.given("archive", "archive-identity-file") || o.acceptEnd) && o.archive.URL == "":
 		return nil, cli.UsageError("give --archive s3://BUCKET/PREFIX?region=NAME or --archive file:///DIR")
 	case o.given("binlog") && o.given("archive"):
 		return nil, cli.UsageError("give either --binlog or --archive")
@@ -191,7 +194,11 @@ func (o *binlogOrigin) searchCommand() string {
 	if !o.withoutNode() {
 		return undo.SearchAtNode
 	}
-	return o.commandLine("kingbus", "binlog", "search")
+	words := []string{"kingbus", "binlog", "search"}
+	if o.acceptEnd {
+		words = append(words, "--"+acceptEndFlag)
+	}
+	return o.commandLine(words...)
 }
 
 // commandLine returns some words, followed by the flags that lead to this binlog.
@@ -227,8 +234,9 @@ func (o *binlogOrigin) config() local.Config {
 	return cfg
 }
 
-// run opens the binlog, and calls do. Its errors are those that a node would send.
-func (o *binlogOrigin) run(ctx context.Context, do func(*undo.Undoer) error) (err error) {
+// run opens the binlog, and calls do. Its errors are those that a node would send. An undo depends on the
+// later changes of rows, which the servers also make after they have left kingbus.
+func (o *binlogOrigin) run(ctx context.Context, forUndo bool, do func(*undo.Undoer) error) (err error) {
 	shown, began := cli.NewProgress(o.p.Stderr, ""), time.Now()
 	defer shown.End()
 	cfg := o.config()
@@ -241,7 +249,8 @@ func (o *binlogOrigin) run(ctx context.Context, do func(*undo.Undoer) error) (er
 	}
 	if o.archive.URL != "" {
 		var archived *standalone.Binlog
-		if archived, err = readArchive(ctx, o.p, o.archive, standalone.Config{}, standalone.OpenBinlog); err != nil {
+		how := standalone.Config{AcceptEnd: o.acceptEnd}
+		if archived, err = readArchive(ctx, o.p, o.archive, how, standalone.OpenBinlog); err != nil {
 			return err
 		}
 		defer func() { _ = archived.Close() }() // it has only temporary files
@@ -250,6 +259,7 @@ func (o *binlogOrigin) run(ctx context.Context, do func(*undo.Undoer) error) (er
 		}
 		cfg.Archive, cfg.Horizon = archived.Catalogue, archived.Restorer().Horizon(ctx)
 		fmt.Fprintln(o.p.Stderr, cli.Printable(cfg.Horizon.String()))
+		cfg.Horizon.Final = cfg.Horizon.Final && !forUndo
 	}
 	u, err := local.Open(ctx, cfg)
 	if err == nil {
@@ -277,7 +287,7 @@ func localFailure(ctx context.Context, err error) error {
 }
 
 func (o *binlogOrigin) searching(ctx context.Context, do func(searchFunc) error) error {
-	return o.run(ctx, func(u *undo.Undoer) error {
+	return o.run(ctx, false, func(u *undo.Undoer) error {
 		return do(func(req search.Request, each func(search.Line) error) (done search.Summary, err error) {
 			err = u.Search.Run(ctx, req, true, func(l search.Line) error {
 				if l.Done != nil {
@@ -293,7 +303,7 @@ func (o *binlogOrigin) searching(ctx context.Context, do func(searchFunc) error)
 func (o *binlogOrigin) undo(ctx context.Context, req undo.Request, w, stderr io.Writer) (plan undo.Plan, err error) {
 	shown := cli.NewProgress(stderr, "")
 	defer shown.End()
-	err = o.run(ctx, func(u *undo.Undoer) error { return u.Run(ctx, req, receiver(w, shown, &plan)) })
+	err = o.run(ctx, true, func(u *undo.Undoer) error { return u.Run(ctx, req, receiver(w, shown, &plan)) })
 	return plan, err
 }
 

@@ -25,7 +25,8 @@ on a node. To give up only one server, use ` + "`kingbus server remove`" + `.
 
 The command turns automatic failover and semi-sync off, and points the replicas at the source.
 The cluster then stops managing and following the servers, and its accounts are dropped.
-The nodes keep their binlog, and go on forwarding applications to the source.
+The nodes keep their binlog, and go on forwarding applications to the source. The archive
+records that it ends on purpose, until kingbus follows a source again.
 
 After an error or an interruption, run the command again.`,
 		Example: `  kingbus server leave --user dba --dry-run

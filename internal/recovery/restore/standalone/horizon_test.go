@@ -24,6 +24,8 @@ func TestArchiveBehind(t *testing.T) {
 		age             time.Duration // of the leader's last state
 		since, until    time.Duration // ago, or 0
 		renewed, behind bool
+		final, accepted bool
+		short           bool // the state names an earlier end than the archive has
 	}{
 		"the usual lag":         {age: 30 * time.Second, since: 10 * time.Minute},
 		"an idle source":        {age: 20 * time.Second, since: 10 * time.Second, renewed: true},
@@ -31,6 +33,11 @@ func TestArchiveBehind(t *testing.T) {
 		"an open range":         {age: time.Hour, since: 90 * time.Minute, behind: true},
 		"a range after the end": {age: time.Hour, since: 90 * time.Minute, until: 10 * time.Minute, behind: true},
 		"an earlier range":      {age: time.Hour, since: 90 * time.Minute, until: 70 * time.Minute},
+
+		"an end on purpose":     {age: time.Hour, since: 90 * time.Minute, final: true},
+		"a range after leaving": {age: time.Hour, since: 10 * time.Minute, final: true, behind: true},
+		"binlog after leaving":  {age: time.Hour, since: 90 * time.Minute, final: true, short: true, behind: true},
+		"an accepted end":       {age: time.Hour, since: 10 * time.Minute, accepted: true},
 	} {
 		historytest.RunBubble(t, name, func(t *testing.T) {
 			must := func(err error) {
@@ -42,7 +49,11 @@ func TestArchiveBehind(t *testing.T) {
 			ctx, s := t.Context(), historytest.Empty(t)
 			historytest.WriteTen(t, s)
 			a, owner := historytest.Archived(t, s)
-			state := archive.State{Ends: []binlog.Position{s.Status().End}}
+			state := archive.State{Ends: []binlog.Position{s.Status().End}, Final: tc.final}
+			if tc.short {
+				state.Ends[0].Pos--
+			}
+			old := tc.age == time.Hour && !tc.accepted && (!tc.final || tc.short)
 			must(s.Close())
 			time.Sleep(2 * time.Hour)
 			complete := time.Now().Add(-tc.age)
@@ -53,6 +64,7 @@ func TestArchiveBehind(t *testing.T) {
 				Archive: func(_ context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
 					return archive.New(archive.Config{Store: wrap(a.Store), Identities: a.Identities}), nil
 				},
+				AcceptEnd: tc.accepted,
 			})
 			must(err)
 			defer func() { must(b.Close()) }()
@@ -74,14 +86,14 @@ func TestArchiveBehind(t *testing.T) {
 			if behind != tc.behind || misspelled == tc.behind {
 				t.Errorf("the notes are %q", notes)
 			}
-			wantUndoWarning(t, u, undo.Request{Filter: filter}, tc.behind || tc.age == time.Hour)
+			wantUndoWarning(t, u, undo.Request{Filter: filter}, old || tc.behind)
 			later := undo.Request{Transactions: []string{historytest.SourceUUID + ":99"}}
-			wantUndoWarning(t, u, later, tc.age == time.Hour)
+			wantUndoWarning(t, u, later, old)
 			goal, err := b.Restorer().Locate(ctx, restore.Moment{Latest: true})
 			must(err)
 			plan, err := goal.From(ctx, b.Catalogue.Status().Executed, 1)
 			must(err)
-			if !plan.ArchiveComplete.Equal(complete) || (len(plan.Doubts) > 0) != (tc.age == time.Hour) {
+			if !plan.ArchiveComplete.Equal(complete) || (len(plan.Doubts) > 0) != old {
 				t.Errorf("the plan is %+v", plan)
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -30,14 +31,20 @@ func list(ctx context.Context, a *archive.Archive, end string) (*listed, error) 
 	l := &listed{Archive: a, audit: audit}
 	l.ending, err = ending(audit, end)
 	l.ending.Complete, l.ending.Reaches = l.completeBy(audit.State), l.reaches
+	l.ending.Final = audit.State.Final && l.hasEnds(audit.State) && slices.Contains(audit.State.Ends, audit.End)
 	return l, err
+}
+
+// hasEnds reports whether the listed binlog has all that a state describes.
+func (l *listed) hasEnds(s archive.State) bool {
+	histories, err := s.Histories()
+	return err == nil && len(s.Ends) > 0 && !s.Ends[len(s.Ends)-1].After(l.audit.End) &&
+		s.Generation == l.audit.Owner.Generation && histories.Of(l.audit.End.File) == histories.Current()
 }
 
 // completeBy returns the time until which a state shows the listed binlog to be complete, or zero.
 func (l *listed) completeBy(s archive.State) time.Time {
-	histories, err := s.Histories()
-	if err != nil || len(s.Ends) == 0 || s.Ends[len(s.Ends)-1].After(l.audit.End) ||
-		s.Generation != l.audit.Owner.Generation || histories.Of(l.audit.End.File) != histories.Current() {
+	if !l.hasEnds(s) {
 		return time.Time{}
 	}
 	return s.Complete

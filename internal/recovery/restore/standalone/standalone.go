@@ -40,6 +40,8 @@ type Config struct {
 	Unlogged gtid.Set
 	// End is the last binlog file to read, or "". It accepts that the archive lacks what follows.
 	End string
+	// AcceptEnd is restore.Ending.Accepted.
+	AcceptEnd bool
 	// TempDir gets the temporary copies of binlog files. "" means os.TempDir.
 	TempDir string
 	// Progress is called during Open, with bytes. all is 0 while the total is not known.
@@ -84,12 +86,13 @@ func (r *Restore) Address() mysqlctl.Node { return r.feed.Address() }
 
 // Restorer returns a Restorer without a port, which is enough for Fit and Locate.
 func (b *Binlog) Restorer() *restore.Restorer {
-	from := b.from
+	from, ending := b.from, b.from.ending
+	ending.Accepted = b.cfg.AcceptEnd
 	return restore.New(restore.Restorer{
 		Binlog:    b.Catalogue,
 		WasSource: b.wasSource,
 		Archive:   from.Archive,
-		Ending:    from.ending,
+		Ending:    ending,
 		Managed:   func() ([]mysqlctl.Server, error) { return nil, nil },
 		Followed:  func() string { return "" },
 		Vouch:     b.vouch,

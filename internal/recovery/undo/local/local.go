@@ -230,7 +230,8 @@ func (b *opened) lacks(ctx context.Context, since, until time.Time) string {
 		return ""
 	}
 	return "the newest transactions may be missing: " + b.Horizon.String() +
-		". To read later ones from a node or from --server, leave out --archive"
+		". To read later ones from a node or from --server, leave out --archive. If you expect this end, add " +
+		"--accept-archive-end"
 }
 
 func (b *opened) refresh() error {

@@ -50,7 +50,7 @@ type source struct {
 	name string            // of the current one
 	as   *recovered        // nil: with its own identity
 
-	commitsWait atomic.Bool
+	commitsWait, left atomic.Bool
 }
 
 // recovered is a stream with another identity, as after a recovery.
@@ -196,7 +196,7 @@ func (s *source) node(name string, c archive.Config) *node {
 	u := New(Config{
 		Archive: archive.New(c), Stream: as, Node: name, Lag: 40 * time.Millisecond,
 		Retention:   func() archive.Retention { return archive.Retention{} },
-		CommitsWait: s.commitsWait.Load, Log: slog.New(slog.DiscardHandler),
+		CommitsWait: s.commitsWait.Load, Left: s.left.Load, Log: slog.New(slog.DiscardHandler),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})

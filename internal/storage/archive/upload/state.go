@@ -75,7 +75,7 @@ func (t *term) storeState(ctx context.Context) error {
 	t.findUnlogged(st)
 	state.Unlogged = t.state.unlogged
 	state.Format, state.Oldest = st.Node.Format, t.oldestKept(st)
-	state.BackupOverdue = t.Overdue()
+	state.BackupOverdue, state.Final = t.Overdue(), t.isFinal(st)
 	text := string(meta.Encode(state))
 	if state.Ends = t.archivedEnds(st); !slices.Equal(state.Ends, t.state.seen) {
 		t.state.seen, t.state.seenAt = state.Ends, now
@@ -96,7 +96,24 @@ func (t *term) storeState(ctx context.Context) error {
 	}
 	t.state.text, t.state.ends, t.state.at = text, state.Ends, now
 	t.state.covered.Store(&state.File)
+	t.final.Store(state.Final)
 	return nil
+}
+
+// isFinal returns archive.State.Final. The archive must have the binlog up to its end.
+func (t *term) isFinal(st stream.Status) bool {
+	if t.Left == nil || !t.Left() || !t.listed.Load() {
+		return false
+	}
+	now, ends := t.Status(), t.archivedEnds(st)
+	return now.BehindBytes == 0 && now.showsGaps(ends)
+}
+
+// showsGaps reports whether a reader of the archive up to ends sees all its gaps. It cannot see a gap until the
+// archive has the file after it.
+func (s Status) showsGaps(ends []binlog.Position) bool {
+	n := len(s.Missing)
+	return len(ends) > 0 && (n == 0 || !(binlog.Position{File: s.Missing[n-1].Before}).After(ends[len(ends)-1]))
 }
 
 // storeStateFor stores the state before the first object of a file. A reader would otherwise lack the
@@ -115,11 +132,7 @@ const commitMargin = 2 * time.Second
 // completeUntil returns archive.State.Complete. The archive has reached ends before the call.
 func (t *term) completeUntil(st stream.Status, ends []binlog.Position) time.Time {
 	now := t.Status()
-	if now.Newest.IsZero() || len(ends) == 0 || !t.listed.Load() {
-		return time.Time{}
-	}
-	// A reader cannot see a gap until the archive has the file after it.
-	if n := len(now.Missing); n > 0 && (binlog.Position{File: now.Missing[n-1].Before}).After(ends[len(ends)-1]) {
+	if now.Newest.IsZero() || !t.listed.Load() || !now.showsGaps(ends) {
 		return time.Time{}
 	}
 	complete := now.Newest.Add(time.Duration(min(0, st.Source.ClockAhead))*time.Second - commitMargin)

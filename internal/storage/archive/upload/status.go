@@ -25,6 +25,8 @@ type Status struct {
 	// BehindBytes is the size of the binlog that it lacks.
 	BehindSeconds float64 `json:"behind_seconds"`
 	BehindBytes   uint64  `json:"behind_bytes"`
+	// Final means that the archive has everything, and records that it ends on purpose.
+	Final bool `json:"final,omitempty"`
 	// Files are the whole files in the archive, and Bytes is their size as stored.
 	Files int    `json:"files"`
 	Bytes uint64 `json:"bytes"`
@@ -94,7 +96,7 @@ func (u *Uploader) Status() Status {
 	keys := u.recipientsIn(settings)
 	out := Status{
 		URL: u.Archive.Store.String(), Node: u.Node, Encrypted: len(keys)+len(u.own.Recipients) > 0,
-		Keys: archive.KeyIDs(keys),
+		Keys: archive.KeyIDs(keys), Final: u.final.Load(),
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -56,6 +56,8 @@ type Config struct {
 	Received func() time.Time
 	// CurrentUntil limits a time to the last one for which the source itself had all transactions. It may be nil.
 	CurrentUntil func(time.Time) time.Time
+	// Left reports whether the binlog ends on purpose. It may be nil.
+	Left func() bool
 	// Peers returns the other nodes of the cluster. It may be nil.
 	Peers func() []Peer
 	// Protecting is formats.Protecting for the protections whose use the settings do not show. It may be nil.
@@ -76,6 +78,8 @@ type Uploader struct {
 	backups *backups.Store
 	// backupList is the last listing of the backups since this node leads, or nil.
 	backupList atomic.Pointer[backups.Listing]
+	// final is archive.State.Final of the last state that was stored since this node leads.
+	final atomic.Bool
 
 	mu       sync.Mutex
 	problems map[task]problem
@@ -353,5 +357,6 @@ func (u *Uploader) forget() {
 	clear(u.problems)
 	u.complete, u.settings, u.former, u.older = mark{}, "", Status{}, olderFiles{}
 	u.listed.Store(false)
+	u.final.Store(false)
 	u.backupList.Store(nil)
 }
