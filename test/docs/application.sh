@@ -54,7 +54,7 @@ before_page() {
 		start_application orders
 		;;
 	production*.md) before_production ;;
-	restart.md | outage/*) before_outage "$1" ;;
+	restart.md | restore-table.md | backup-schedule.md | outage/*) before_outage "$1" ;;
 	stages.md) before_stages ;;
 	disaster-recovery.md:*) before_disaster "${1#*:}" ;;
 	esac
@@ -74,7 +74,7 @@ after_page() {
 		ask db1 "DROP TABLE shop.payments; DELETE FROM shop.orders WHERE what LIKE 'order %'"
 		;;
 	drills.md) after_drills ;;
-	restart.md | outage/*) after_outage ;;
+	restart.md | restore-table.md | backup-schedule.md | outage/*) after_outage ;;
 	stages.md) after_stages ;;
 	disaster-recovery.md:*) after_disaster ;;
 	esac

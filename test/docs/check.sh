@@ -13,9 +13,10 @@
 # on a bridge without other connections. Its root is an overlay on a shared Debian. dpkg installs
 # the real package of kingbus. The MySQL 9.7 servers and clients are real, too, from the cache of
 # test/kit/mysqltest. c1 has a clone of this repository in ~/kingbus. Each production page gets new
-# hosts, with MySQL 8.4 or MariaDB 11.8, and is followed by drills.md. The runbooks and restart.md run on
-# the hosts of production.md, and need only that page. stages.md gets new hosts, too, for the pages about backups
-# and disaster recovery. Four programs are replaced:
+# hosts, with MySQL 8.4 or MariaDB 11.8, and is followed by drills.md. The runbooks, restart.md,
+# restore-table.md and backup-schedule.md run on the hosts of production.md, and need only that page. stages.md
+# gets new hosts, too, for the other pages about backups, and for disaster recovery.
+# Four programs are replaced:
 #
 #   systemctl    runs ExecStart as the user of the unit, and restarts it as Restart says. It runs no
 #                ExecStop, and fires no timer
@@ -57,11 +58,11 @@ pages="container.md kubernetes.md install.md automation.md:cluster accounts.md r
 	managed-mysql.md monitoring.md status.md security.md automation.md:managed-servers switchover.md upgrade.md
 	find-source.md orchestrator.md reads.md
 	cdc.md cdc/debezium.md cdc/flink-cdc.md cdc/canal.md cdc/maxwell.md cdc/libraries.md failover.md
-	stages.md backup.md backup-schedule.md own-backups.md:rehearse-a-restore
+	stages.md backup.md own-backups.md:rehearse-a-restore
 	own-backups.md:bring-back-a-dropped-table disaster-recovery.md:all-nodes-are-lost
 	disaster-recovery.md:all-servers-are-lost-too disaster-recovery.md:from-a-dump backup-encrypted.md
 	production.md restart.md outage/source-lost.md outage/dropped-table.md outage/wrong-delete.md
-	outage/majority-lost.md outage/commits-hang.md
+	restore-table.md backup-schedule.md outage/majority-lost.md outage/commits-hang.md
 	production-mariadb.md drills.md disaster-recovery.md:from-a-dump-of-mariadb"
 pages=${DOCS_CHECK_PAGES:-$(echo $pages)}
 
@@ -73,7 +74,7 @@ pages_of() {
 	local name site
 	for name in $pages; do
 		case $name in
-		production.md | restart.md | outage/*) site=production ;;
+		production.md | restart.md | restore-table.md | backup-schedule.md | outage/*) site=production ;;
 		*-mariadb*) site=mariadb ;;
 		stages.md | backup* | own-backups.md:rehearse* | own-backups.md:bring* | disaster-recovery.md:*) site=stages ;;
 		drills.md) continue ;;
