@@ -2,7 +2,6 @@ package primaryproxy
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
@@ -16,48 +15,18 @@ import (
 // The port cannot see where an encrypted response ends, so it lets the source show that. It seals the connection:
 // it passes no further request, and closes only its sending side. The source completes its response, finds the end
 // of its input, and closes the connection. The port seals only after a response has begun, because MariaDB gives up
-// its wait for a lock if the input ends.
+// its wait for a lock if the input ends. dialogue chooses the moment.
 
 const (
 	// OrdinaryTime is how long a statement may take and still be sure of its response in a drain.
 	OrdinaryTime = time.Second
-	// PauseTime is how long a switchover waits for the connections. It leaves OrdinaryTime after pauseGrace.
+	// PauseTime is how long a switchover waits for the connections. It leaves OrdinaryTime after the grace.
 	PauseTime = 1800 * time.Millisecond
-	// pauseSearch and pauseGrace are the schedule of Pause. They are short, because new connections wait.
-	pauseSearch, pauseGrace = 80 * time.Millisecond, 750 * time.Millisecond
-	// firstSilence is the longest silence that a schedule waits for. Pools check a connection that was idle for so
-	// long before they use it.
-	firstSilence = time.Second
-	// halvings is how often the required silence is halved during the search.
-	halvings = 16
-	// longResponse is half of MySQL's default net_buffer_length. A longer response comes in several pieces. It gets
-	// tailTime for the next one, so that the source's farewell does not arrive as a part of it: see findFarewell.
-	longResponse, tailTime = 8 << 10, 20 * time.Millisecond
 )
 
-// schedule says when a drain seals a connection. It prefers a pause between transactions, because a client that
-// reconnects by itself would otherwise run only the second half of one.
-type schedule struct {
-	began time.Time
-	// During search, the required silence falls to zero. So each connection ends in one of its longest pauses,
-	// which usually lie between its transactions. With TLS, that is all the port knows.
-	search time.Duration
-	// grace is how long logins and known transactions may go on.
-	grace time.Duration
-}
-
-// due reports whether a connection in a state should be sealed now. A nil schedule seals nothing.
-func (s *schedule) due(c *connection, state int64) bool {
-	if s == nil || state == busy || state == sealed {
-		return false
-	}
-	passed := time.Since(s.began)
-	if passed < s.grace && (c.inTransaction.Load() || c.login.pending()) {
-		return false
-	}
-	return passed >= s.search || c.silence(state).Seconds() >=
-		min(firstSilence, s.search).Seconds()*math.Exp2(-halvings*passed.Seconds()/s.search.Seconds())
-}
+// pauseSchedule is short, because new connections wait. A clean-up may pass until the end, because a switchover cuts
+// off no write.
+var pauseSchedule = schedule{search: 80 * time.Millisecond, grace: 750 * time.Millisecond, last: PauseTime}
 
 // Unfinished is what a drain still waits for. Nodes send it to each other, so the names in JSON must not change.
 type Unfinished struct {
@@ -67,12 +36,18 @@ type Unfinished struct {
 	Held bool `json:"held,omitempty"`
 }
 
+// stopSchedule leaves time for the clean-up after the last COMMIT, and then for the last statement.
+func stopSchedule(limit time.Duration) schedule {
+	last := limit - min(OrdinaryTime, limit/2)
+	grace := last - min(restoreTime, last/4)
+	return schedule{search: grace, grace: grace, last: last}
+}
+
 // Drain stops listening, and drains the connections. It returns when none is left, after limit, or when ctx ends.
 // The other connections go on until Serve ends.
 func (f *Forwarder) Drain(ctx context.Context, limit time.Duration) {
 	f.drain()
-	grace := limit - min(OrdinaryTime, limit/2)
-	f.stopping.Store(&schedule{began: time.Now(), search: grace, grace: grace})
+	f.stopping.Store(&drain{stopSchedule(limit), time.Now()})
 	if open, _ := f.unfinished(); len(open) > 0 {
 		f.log.Info("waiting for the statements of applications to finish", "connections", len(open), "limit", limit)
 	}
@@ -87,7 +62,7 @@ func (f *Forwarder) Drain(ctx context.Context, limit time.Duration) {
 func (f *Forwarder) Pause() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.paused.Store(&schedule{began: time.Now(), search: pauseSearch, grace: pauseGrace})
+	f.paused.Store(&drain{pauseSchedule, time.Now()})
 }
 
 // Resume ends a Pause. Sealed connections still get their responses, and the others go on as before.
@@ -103,8 +78,9 @@ func (f *Forwarder) Resume() {
 func (f *Forwarder) SealAll() {
 	open, _ := f.unfinished()
 	for _, c := range open {
-		for !c.seal(c.state.Load()) { // a request or a response has come in between
-		}
+		c.mu.Lock()
+		c.seal()
+		c.mu.Unlock()
 	}
 }
 
@@ -113,10 +89,7 @@ func (f *Forwarder) Await(ctx context.Context, limit time.Duration) (left Unfini
 	for began := time.Now(); ; {
 		open, coming := f.unfinished()
 		for _, c := range open {
-			state := c.state.Load()
-			if !c.sending.Load() && (c.received.Load() < longResponse || c.silence(state) >= tailTime) {
-				c.sealIfDue(state)
-			}
+			c.sealIfSilent()
 		}
 		if len(open) == 0 && !coming {
 			return left

@@ -96,7 +96,7 @@ func TestPause(t *testing.T) {
 	send(t, long, longServer, query)
 	f.Pause()
 	late := opened(t)(net.Dial("tcp", address))
-	if left := f.Await(t.Context(), pauseSearch); len(left.Sessions) != 2 {
+	if left := f.Await(t.Context(), pauseSchedule.search); len(left.Sessions) != 2 {
 		t.Fatalf("unfinished: %+v", left)
 	}
 	if why := f.Probe(t.Context()); why != "" {
@@ -130,7 +130,7 @@ func TestDrainLogin(t *testing.T) {
 	address, _ := serve(t, f)
 	client, server := opened(t)(net.Dial("tcp", address)), opened(t)(source.Accept())
 	send(t, server, client, packet(10, 74))
-	f.paused.Store(&schedule{began: time.Now(), grace: time.Hour})
+	f.paused.Store(&drain{schedule{grace: time.Hour}, time.Now()})
 	f.Await(t.Context(), 0)
 	send(t, client, server, packet(1, 100))
 	send(t, server, client, packet(okPacket, 7))

@@ -96,6 +96,6 @@ func FuzzHandshake(f *testing.F) {
 			t.Error("a login is accepted that the client has not sent")
 		}
 		statusOf(reply)
-		statusAfterRows(reply)
+		new(framing).replyOf(reply, false)
 	})
 }

@@ -322,7 +322,7 @@ func (f *Forwarder) dial(r *route, c *connection) Reason {
 		return f.unreachable(r, err)
 	}
 	c.since = time.Now()
-	c.state.Store(busy)
+	c.dialogue.request(ordinary) // the greeting is the first response
 	if !f.keep(c) {
 		_ = c.server.Close()
 		c.login.end(true)

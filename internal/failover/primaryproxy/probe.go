@@ -44,7 +44,7 @@ func (f *Forwarder) Traffic() Traffic {
 	_, held := f.gate.holding()
 	t.Doubtful = held > doubtTime
 	for c := range f.open {
-		waits := c.state.Load() == busy || c.left.Load()
+		waits := c.waiting() || c.left.Load()
 		t.Doubtful = t.Doubtful || waits && c.lane.idle() > doubtTime
 	}
 	return t

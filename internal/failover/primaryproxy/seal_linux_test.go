@@ -21,7 +21,7 @@ func TestDrainAfterLockingRead(t *testing.T) {
 		end[packetHeader+3] = byte(wire.StatusInTransaction)
 		send(t, client, server, query)
 		send(t, server, client, slices.Concat(packet(1, 1), packet(3, 30), packet(1, 2), end))
-		f.paused.Store(&schedule{began: time.Now(), grace: time.Hour})
+		f.paused.Store(&drain{schedule{grace: time.Hour}, time.Now()})
 		send(t, client, server, query)
 		send(t, server, client, packet(okPacket, 7))
 		_, _ = client.Write(query)

@@ -1,0 +1,180 @@
+package primaryproxy
+
+import (
+	"cmp"
+	"math"
+	"time"
+)
+
+// dialogue follows the requests and responses of one connection, and decides when a drain may seal it. It does no I/O
+// and reads no clock: its times count from the start of the connection.
+//
+// Applications think in transactions. A cut inside one rolls it back. A cut just after it is worse: Django and
+// HikariCP then restore autocommit, and report a failure of that as a failure of the committed transaction.
+//
+//	stage     entered by the response to            a drain seals the connection
+//	idle      any other request                     in one of its longer pauses: see schedule.search
+//	begun     a request that leaves a transaction   after schedule.grace
+//	          open, as the status flags show
+//	assumed   BEGIN or SET autocommit, if the       after schedule.grace, or as in idle if the guess is
+//	          flags are hidden                      old, or if such guesses lead to no COMMIT
+//	finished  COMMIT or ROLLBACK                    after a silence of tidyTime, or of restoreTime if the
+//	                                                driver sets autocommit. Its clean-up passes
+//	tidying   SET autocommit in finished            after a silence of tidyTime. Short requests pass
+//
+// In no stage is a connection sealed while a request waits for its response to begin. Most stages are guesses from
+// lengths: see kindOf. A wrong guess moves the cut, but costs no response, because of that rule and schedule.last.
+type dialogue struct {
+	framing
+	stage stage
+
+	asked    kind          // the request whose response has not begun
+	running  bool          // the response has begun, but its statement still runs
+	silent   time.Duration // when the last piece passed that left nothing to wait for
+	received int           // the bytes of the present response
+
+	assumedAt time.Duration // when the stage assumed was last entered
+	guesses   int           // how often that has happened since the last COMMIT
+	restores  bool          // the driver has set autocommit, and has not yet failed to do so after a COMMIT
+	cleanUps  int           // how many more requests may pass as a clean-up
+	reporting bool          // the last piece may have been a progress report
+}
+
+type stage uint8
+
+const (
+	idle stage = iota
+	begun
+	assumed
+	finished
+	tidying
+)
+
+const (
+	// restoreTime is how long a drain waits for a SET autocommit that it expects, and tidyTime for other clean-ups.
+	restoreTime, tidyTime = 500 * time.Millisecond, 20 * time.Millisecond
+	// maxCleanUps is enough to restore read-only, autocommit, the isolation level and the database.
+	maxCleanUps = 4
+	// maxGuesses allows for the statements that drivers send after a login.
+	maxGuesses = 5
+	// A guessed transaction or progress report counts if it is at most so old when the drain begins.
+	assumeTime, reportTime = time.Second, 10 * time.Second
+	// firstSilence is the longest silence that a schedule waits for. Pools check a connection that was idle for so
+	// long before they use it.
+	firstSilence = time.Second
+	// halvings is how often the required silence is halved during the search.
+	halvings = 16
+	// longResponse is half of MySQL's default net_buffer_length. A longer response comes in several pieces. It gets
+	// tailTime for the next one, so that the source's farewell does not arrive as a part of it: see findFarewell.
+	longResponse, tailTime = 8 << 10, 20 * time.Millisecond
+)
+
+// schedule has the times of a drain, counted from its start.
+type schedule struct {
+	// During search, the required silence falls to zero. So each connection ends in one of its longest pauses,
+	// which usually lie between its transactions.
+	search time.Duration
+	// grace is how long logins and transactions may go on.
+	grace time.Duration
+	// last is how long a clean-up may pass. Any statement can look like one, and needs time for its response.
+	last time.Duration
+}
+
+// moment is a time in a drain.
+type moment struct {
+	schedule
+	now, passed time.Duration // since the start of the connection, and of the drain
+	loggingIn   bool
+}
+
+// waiting reports whether the source owes the client something.
+func (d *dialogue) waiting() bool { return d.asked != none || d.running }
+
+// request notes a request that passes.
+func (d *dialogue) request(k kind) {
+	if d.reporting { // it was a whole response, and this connection is likely to get more of that length
+		d.reporting, d.progress = false, false
+	}
+	d.asked, d.received = cmp.Or(k, d.asked), 0
+}
+
+// response notes a piece of a response. piece is nil if its data has stayed in the kernel.
+func (d *dialogue) response(piece []byte, now time.Duration) {
+	r := d.replyOf(piece, d.reporting)
+	switch {
+	case r.inside:
+		d.stage, d.restores = begun, d.restores && d.stage != finished
+	case d.stage == begun && r.outside: // whatever the length of the request
+		d.stage, d.cleanUps = finished, maxCleanUps
+	case d.stage != begun && d.asked != none:
+		d.advance(r.ok, now)
+	}
+	d.restores = d.restores || d.asked == toggles && r.ok
+	d.asked, d.running, d.reporting, d.silent = none, r.unfinished, r.mayBeReport, now
+	d.received += cmp.Or(len(piece), longResponse)
+}
+
+// advance changes the stage by the kind of the request that has got its response.
+func (d *dialogue) advance(ok bool, now time.Duration) {
+	k := d.asked
+	if !ok && k != ordinary && (k != ends || !d.opaque()) { // the OK of a COMMIT is long if it has the GTID
+		k = short
+	}
+	if d.cleansUp(k) {
+		d.cleanUps--
+		if k == toggles {
+			d.stage = tidying
+		}
+		return
+	}
+	d.restores = d.restores && d.stage != finished
+	switch {
+	case k == ends:
+		d.stage, d.cleanUps, d.guesses = finished, maxCleanUps, 0
+	case (k == begins || k == toggles) && d.opaque():
+		d.stage, d.assumedAt, d.guesses = assumed, now, min(d.guesses, maxGuesses)+1
+	case d.stage != assumed:
+		d.stage = idle
+	}
+}
+
+// cleansUp reports whether a request may belong to the transaction that has just ended.
+func (d *dialogue) cleansUp(k kind) bool {
+	switch {
+	case d.cleanUps == 0:
+		return false
+	case d.stage == finished: // some pools follow each COMMIT with a ROLLBACK
+		return k != ordinary && k != begins
+	}
+	return d.stage == tidying && (k == short || k == none)
+}
+
+// dueBefore reports whether the connection should be sealed, so that a request which has arrived does not pass.
+func (d *dialogue) dueBefore(k kind, m moment) bool {
+	return (!d.cleansUp(k) || m.passed >= m.last) && d.due(m)
+}
+
+// dueInSilence reports whether the connection should be sealed without waiting for its next request.
+func (d *dialogue) dueInSilence(m moment) bool {
+	var patience time.Duration
+	switch {
+	case d.reporting && m.now-m.passed-d.silent < reportTime:
+		return false
+	case d.cleansUp(toggles) && d.restores && m.passed < m.last:
+		patience = restoreTime
+	case d.cleansUp(short) && m.passed < m.last:
+		patience = tidyTime
+	case d.received >= longResponse:
+		patience = tailTime
+	}
+	return m.now-d.silent >= patience && d.due(m)
+}
+
+func (d *dialogue) due(m moment) bool {
+	likelyOpen := d.stage == assumed && d.guesses <= maxGuesses && m.now-m.passed-d.assumedAt < assumeTime
+	if d.waiting() || m.passed < m.grace && (d.stage == begun || likelyOpen || m.loggingIn) {
+		return false
+	}
+	return m.passed >= m.search || (m.now-d.silent).Seconds() >=
+		min(firstSilence, m.search).Seconds()*math.Exp2(-halvings*m.passed.Seconds()/m.search.Seconds())
+}

@@ -1,0 +1,119 @@
+package primaryproxy
+
+import (
+	"encoding/binary"
+
+	"kingbus/internal/mysql/wire"
+)
+
+// kind is what the length of a request suggests. With TLS, the port sees nothing else.
+type kind uint8
+
+const (
+	none     kind = iota // no request, or COM_STMT_CLOSE, which gets no response
+	ordinary             // a long request, or a ping, which is the best place for a cut
+	short                // it could restore a setting of the session
+	begins               // BEGIN, START TRANSACTION
+	ends                 // COMMIT, ROLLBACK
+	toggles              // SET autocommit=0, SET AUTOCOMMIT = 1
+)
+
+// kindOf judges a request by the length of its payload.
+func kindOf(payload int) kind {
+	const command, attributes, closeStatement, longestShort = 1, 2, 5, 64 // an empty list of query attributes
+	for _, text := range [...]int{payload - command, payload - command - attributes} {
+		switch text {
+		case len("BEGIN"), len("START TRANSACTION"):
+			return begins
+		case len("COMMIT"), len("ROLLBACK"):
+			return ends
+		case len("SET autocommit=0"), len("SET AUTOCOMMIT = 0"):
+			return toggles
+		}
+	}
+	switch {
+	case payload == closeStatement:
+		return none
+	case payload > command && payload <= longestShort:
+		return short
+	}
+	return ordinary
+}
+
+const (
+	// compressedHeader is all that compression changes about a short packet.
+	compressedHeader = 7
+	// javaPadding is what Java adds to each record of TLS 1.3.
+	javaPadding = 16
+)
+
+// framing is what a connection puts around its packets.
+type framing struct {
+	known      bool // the client's first packet has passed, which is never encrypted
+	compressed bool
+	progress   bool // the client has asked MariaDB for progress reports
+	overhead   int  // of a TLS record; 0 without TLS
+	unpadded   bool // a record of the client was too short to have javaPadding
+}
+
+// opaque reports whether the port can see only lengths.
+func (f *framing) opaque() bool { return f.overhead > 0 || f.compressed }
+
+// noteLogin learns from a piece of the client's login. overhead is that of the handshake, which has seen the piece.
+func (f *framing) noteLogin(piece []byte, overhead int) {
+	const mariaCapabilities, mariaProgress = packetHeader + 28, 1
+	if !f.known && len(piece) > mariaCapabilities {
+		f.compressed = binary.LittleEndian.Uint32(piece[packetHeader:])&
+			(wire.ClientCompress|wire.ClientZstdCompression) != 0
+		f.progress = piece[mariaCapabilities]&mariaProgress != 0
+	}
+	f.known, f.overhead = true, overhead
+	f.kindOf(piece) // most clients send an empty certificate, which shows that they do not pad
+}
+
+// kindOf returns the kind of the last request in a piece that gets a response.
+func (f *framing) kindOf(piece []byte) kind {
+	for last := none; ; {
+		size, rest, whole := f.next(piece)
+		if !whole {
+			return ordinary
+		}
+		if f.overhead == overhead13 && piece[0] == dataRecord {
+			f.unpadded = f.unpadded || size <= javaPadding
+			if !f.unpadded {
+				size -= javaPadding
+			}
+		}
+		if k := kindOf(size - f.headers()); k != none {
+			last = k
+		}
+		if piece = rest; len(piece) == 0 {
+			return last
+		}
+	}
+}
+
+// headers returns how many bytes come before the payload of a short packet.
+func (f *framing) headers() int {
+	if f.compressed {
+		return compressedHeader + packetHeader
+	}
+	return packetHeader
+}
+
+// next returns the length of the first packet of a piece, with its headers, or of the content of its first record.
+func (f *framing) next(piece []byte) (size int, rest []byte, whole bool) {
+	if len(piece) < recordHeader {
+		return 0, nil, false
+	}
+	header, body := packetHeader, int(binary.LittleEndian.Uint32(piece)&0xffffff)
+	if f.compressed {
+		header = compressedHeader
+	}
+	size = header + body
+	if f.overhead > 0 {
+		header, body = recordHeader, int(binary.BigEndian.Uint16(piece[3:]))
+		size = body - f.overhead
+	}
+	return size, piece[min(header+body, len(piece)):], header+body <= len(piece)
+}
