@@ -55,7 +55,10 @@ func (c *Client) Build(t *testing.T) {
 }
 
 // Java returns a command that runs one of the Java clients.
-func Java(name string, args ...string) *exec.Cmd {
+func Java(name string, args ...string) *exec.Cmd { return JavaClass(name, "Follow", args...) }
+
+// JavaClass is Java for another class of a client.
+func JavaClass(name, class string, args ...string) *exec.Cmd {
 	at := filepath.Join(Programs, "java", name)
 	// The connectors of Flink CDC replace classes of Debezium, so they come first.
 	first, _ := filepath.Glob(at + "/lib/flink-connector-*.jar")
@@ -64,7 +67,7 @@ func Java(name string, args ...string) *exec.Cmd {
 		"-Xlog:disable", "-Xlog:all=warning:stderr", // otherwise, warnings of the JVM appear among the records
 		"-Dlog4j.shutdownHookEnabled=false", // likewise that of Log4j if it starts during the shutdown
 		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "--add-opens=java.base/java.util=ALL-UNNAMED",
-		"--add-opens=java.base/java.lang=ALL-UNNAMED", "-cp", strings.Join(append(path, at+"/lib/*"), ":"), "Follow",
+		"--add-opens=java.base/java.lang=ALL-UNNAMED", "-cp", strings.Join(append(path, at+"/lib/*"), ":"), class,
 	}, args...)...)
 }
 
