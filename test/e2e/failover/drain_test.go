@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/haproxy"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -28,7 +29,7 @@ import (
 var plannedActions = flag.Int("planned", 0, "TestPlannedWork runs only so many switchovers and restarts")
 
 // TestPlannedWork: during a switchover or the restart of a node, a statement through the port either gets its
-// response or has no effect.
+// response or has no effect, and a committed transaction reports no error.
 func TestPlannedWork(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -45,6 +46,7 @@ func TestPlannedWork(t *testing.T) {
 				return
 			}
 			x.longStatements()
+			x.readingWrite()
 			if need.More(t, false, true) {
 				x.longRead()
 				x.faultyNodes()
@@ -131,7 +133,7 @@ func (x *planned) repeatingWriters(rounds int) {
 		}
 		t.Cleanup(proxy.Kill)
 	}
-	writers := rig.Repeating{TLS: 16, Plain: 4, Addresses: addresses}.Start(t)
+	writers := rig.Repeating{TLS: 16, Plain: 4, Transactions: true, Addresses: addresses}.Start(t)
 	for i := range rounds {
 		n := x.c.Nodes[x.c.Names[i%len(x.c.Names)]]
 		writers.AwaitReplica(x.replica)
@@ -186,7 +188,7 @@ func (x *planned) awaitRunning(statements int) {
 		fmt.Sprint(statements))
 }
 
-// longStatements wait for locks, or for their file. They cancel a switchover, and outlast the start of a stop.
+// longStatements wait for locks, or for their file. They refuse a switchover, and outlast the start of a stop.
 func (x *planned) longStatements() {
 	t, n := x.t, x.c.Nodes["n2"]
 	release := x.lock("DO GET_LOCK('a', 0); BEGIN; SELECT * FROM blog.altered; SELECT * FROM blog.locked FOR UPDATE")
@@ -211,9 +213,15 @@ func (x *planned) longStatements() {
 	for _, kind := range []string{"ALTER TABLE", "INSERT"} { // they have begun in any order
 		rig.Wants(t, dryRun, "blog@", kind)
 	}
-	rig.Wants(t, x.switchWhileReady(n), "is not the source: a write has not finished in time")
-	if err := <-x.begin(n, "false", "SELECT NOT @@read_only"); err != nil {
-		t.Errorf("after the cancelled switchover: %v", err)
+	bystander, err := wire.Dial(t.Context(), rig.RepeaterLogin(n.PrimaryListen, false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bystander.Close()
+	out, _ := n.Run("source", "switch", x.replica.Name)
+	rig.Wants(t, out, "is not the source: a write has not finished in time", "KILL ")
+	if _, err := bystander.Exec(t.Context(), "DELETE FROM comments"); err != nil {
+		t.Errorf("an idle connection after the refused switchover: %v", err)
 	}
 
 	n.ExpectEnd()
@@ -259,8 +267,8 @@ func (x *planned) switchWhileReady(n *rig.Node) string {
 	}
 }
 
-// longRead cancels a switchover only if it is a part of a write.
-func (x *planned) longRead() {
+// readingWrite: a write whose trigger reads gets past the check, and cancels the switchover in the drain.
+func (x *planned) readingWrite() {
 	n := x.c.Nodes["n1"]
 	rig.Execute(
 		x.t,
@@ -270,13 +278,20 @@ func (x *planned) longRead() {
 	release := x.lock("DO GET_LOCK('b', 0)")
 	result := x.begin(n, "skip-verify", "INSERT INTO loaded VALUES ('')")
 	x.awaitRunning(1)
-	out, _ := n.Run("source", "switch", x.replica.Name)
-	rig.Wants(x.t, out, "a write has not finished in time")
+	rig.Wants(x.t, x.switchWhileReady(n), "a write has not finished in time, so the source was not changed")
+	if err := <-x.begin(n, "false", "SELECT NOT @@read_only"); err != nil {
+		x.t.Errorf("after the cancelled switchover: %v", err)
+	}
 	release()
 	if err := <-result; err != nil {
 		x.t.Errorf("a write whose trigger reads: %v", err)
 	}
-	result = x.begin(n, "skip-verify", "/* a report */ SELECT SLEEP(600)")
+}
+
+// longRead does not prevent a switchover.
+func (x *planned) longRead() {
+	n := x.c.Nodes["n1"]
+	result := x.begin(n, "skip-verify", "/* a report */ SELECT SLEEP(600)")
 	x.awaitRunning(1)
 	x.switchOver(n)
 	<-result
@@ -295,8 +310,8 @@ func (x *planned) faultyNodes() {
 	other.Thaw()
 	x.c.AwaitReady("after the freeze")
 
-	release := x.lock("BEGIN; SELECT * FROM blog.altered")
-	result := x.begin(other, "skip-verify", "TRUNCATE altered")
+	release := x.lock("DO GET_LOCK('b', 600)") // the write gets past the check, as in readingWrite
+	result := x.begin(other, "skip-verify", "INSERT INTO loaded VALUES ('')")
 	x.awaitRunning(1)
 	if _, err := api.OpStartSwitchover.Call(
 		t.Context(),

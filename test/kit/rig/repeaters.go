@@ -30,6 +30,8 @@ const RepeaterSchema = "CREATE DATABASE IF NOT EXISTS blog; " +
 type Repeating struct {
 	// TLS and Plain are the numbers of writers with and without TLS. Every fourth writer uses compression.
 	TLS, Plain int
+	// Transactions makes another fourth of the writers behave like Django instead: see likeDjango.
+	Transactions bool
 	// The writers begin evenly spread over Addresses, and reconnect to a random one. Dial is optional.
 	Addresses []string
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
@@ -104,7 +106,12 @@ func (r *Repeaters) write(ctx context.Context, writer int) {
 			continue
 		}
 		for err == nil && ctx.Err() == nil {
-			_, err = c.Exec(r.t.Context(), fmt.Sprintf("INSERT INTO comments (id) VALUES (%d)", row.ID))
+			insert := fmt.Sprintf("INSERT INTO comments (id) VALUES (%d)", row.ID)
+			if r.cfg.Transactions && writer%4 == 1 {
+				err = likeDjango(r.t.Context(), c, insert)
+			} else {
+				_, err = c.Exec(r.t.Context(), insert)
+			}
 			if err == nil {
 				r.record.Confirm(row)
 				Pause(ctx, rand.N(2*Pace))
@@ -121,6 +128,20 @@ func (r *Repeaters) write(ctx context.Context, writer int) {
 			r.t.Errorf("%s has failed with an error after which WordPress would give it up: %v", row, err)
 		}
 	}
+}
+
+// likeDjango runs a statement as Django's transaction.atomic() does. That fails if autocommit cannot be restored,
+// although the transaction has committed.
+func likeDjango(ctx context.Context, c *protocol.Client, statement string) error {
+	for _, sql := range []string{"SET autocommit=0", statement, "COMMIT", "SET autocommit=1"} {
+		if _, err := c.Exec(ctx, sql); err != nil {
+			return err
+		}
+		if sql == statement {
+			Pause(ctx, 200*time.Millisecond) // so that a drain finds the transaction open
+		}
+	}
+	return nil
 }
 
 func (r *Repeaters) awaitEach(after string) {
