@@ -91,7 +91,19 @@ func semiSyncOff(c *Case) Findings {
 
 // semiSyncAtReplica leaves out a MariaDB: it starts with semi-sync, and kingbus turns that off. It also leaves
 // out a former source, which has no channel: the statement would confirm the commits that wait.
+//
+// A replica stays a candidate if its own replicas acknowledge, or if its wait ends within an attempt of a failover.
+// One that waits longer can be promoted only while it has nothing to apply.
 func semiSyncAtReplica(c *Case) Findings {
-	return when(c.SemiSync && !c.MariaDB() && c.Channel != nil, c.setting(c.SemiSyncVariable("enabled"), "OFF",
-		"it waits for semi-sync replicas of its own, which can stop its replication"))
+	f := c.setting(c.SemiSyncVariable("enabled"), "OFF",
+		"it waits for semi-sync replicas of its own, which can stop its replication")
+	if !c.Unacknowledged || timeoutOf(c.Variables[c.SemiSyncVariable("timeout")]) < time.Minute {
+		f.spares = ClaimFailover | promotion
+		return when(c.SemiSync && !c.MariaDB() && c.Channel != nil, f)
+	}
+	f.Text = "its applier cannot commit, because it waits for semi-sync replicas of its own, and has too few"
+	if c.Lacks(c.Stored).IsEmpty() {
+		f.spares = promotion
+	}
+	return Findings{f}
 }

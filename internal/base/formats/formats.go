@@ -318,7 +318,10 @@ func failoverReports() []Record {
 			Report, "backlog", 7, map[string]uint16{"scan": 9},
 			"the backlog and the rate of the server that a failover would choose",
 		},
-		{Report, "attempt", 7, nil, "the server, the backlog and the last error of a failover that waits"},
+		{
+			Report, "attempt", 7, map[string]uint16{"unanswered": 11},
+			"the server, the backlog and the last error of a failover that waits, or of a promotion without a response",
+		},
 		{Report, "forwarded", 7, nil, "the connections of `primary-listen`, while another node runs a check"},
 		{Report, "port", 8, nil, "whether `primary-listen` of a node checks responses"},
 		{Report, "forwarding", 9, nil, "whether `primary-listen` of a node can forward"},

@@ -2,6 +2,8 @@ package detect
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,6 +23,8 @@ type AttemptReport struct {
 	Server  string  `json:"server,omitempty"`
 	Backlog *uint64 `json:"backlog,omitempty"`
 	Error   string  `json:"error,omitempty"`
+	// Unanswered means that the result of the promotion is unknown. A switchover reports only that case.
+	Unanswered bool `json:"unanswered,omitempty"`
 }
 
 // Attempt has this node's report about a failover. The zero value is ready to use.
@@ -80,4 +84,16 @@ func (m *Monitor) waiting(now *roster.Roster, epoch uint64, linked bool) *verdic
 		w.Server, w.Backlog = cmp.Or(w.Server, newest.Server), newest.Backlog
 	}
 	return w
+}
+
+// unanswered returns verdict.Facts.Unanswered.
+func (m *Monitor) unanswered(last *roster.Switch) string {
+	if last == nil || last.Step != roster.StepPromote {
+		return ""
+	}
+	reports := append(slices.Collect(maps.Values(m.attempts.All())), m.cfg.Attempt.last.Load())
+	if slices.ContainsFunc(reports, func(a *AttemptReport) bool { return a != nil && a.ID == last.ID && a.Unanswered }) {
+		return last.To
+	}
+	return ""
 }

@@ -254,6 +254,7 @@ func (m *Monitor) Facts() verdict.Facts {
 		WantsSkipping: values.SourceSyncs == variable.SyncsInnoDB, NoSkipping: seen.Syncs,
 	}
 	f.Promoting = f.Switching && last.Step != roster.StepUndo
+	f.Unanswered = m.unanswered(now.Last())
 	if link.Silent() || seen.Silent && link.Heard.IsZero() {
 		f.Linked = false
 	}

@@ -15,7 +15,8 @@ import (
 // Promote turns a replica into the source. With semi-sync, it confirms no commit until kingbus
 // follows it. kingbus is its only semi-sync replica, so the commits must not wait for more. They wait
 // before other clients see them, because these clients would rely on a commit that may be lost. The
-// caller must still have the right to promote it when allowed is called.
+// caller must still have the right to promote it when allowed is called. Until allowed has returned nil,
+// Promote sends nothing that makes the server writable.
 func (c Conn) Promote(ctx context.Context, semiSync bool, allowed func(context.Context) error) error {
 	if c.MariaDB() {
 		return c.mariaPromote(ctx, semiSync, allowed)

@@ -226,3 +226,8 @@ func leaveRefused(err error) error {
 	}
 	return &leftError{"it needs a rebuild: " + refusal.Why, true}
 }
+
+// NeedsOperator reports whether AttachServer has refused a server because of its data.
+func NeedsOperator(err error) bool {
+	return errors.Is(err, ErrSurplus) || errors.Is(err, roster.ErrNeedsCopy) || errors.As(err, new(*leftError))
+}

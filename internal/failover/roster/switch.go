@@ -92,6 +92,8 @@ type Switch struct {
 	// Advances means that the backlog of the new server has fallen by a quarter, and still falls. OnlyLate means
 	// that StepCheck ran out of time then. The next attempt does not avoid such a server.
 	Advances, OnlyLate bool `json:"-"`
+	// FirstAttempt means that this node has led since before the step was stored, and has not tried the step yet.
+	FirstAttempt bool `json:"-"`
 	// Drains means that StepDrain follows StepCheck.
 	Drains bool `json:"-"`
 	// Former is what StepCheck has found out about the old source, or nil.

@@ -141,6 +141,8 @@ type world struct {
 	script func(context.Context)
 	// atSyncs runs after each statement about syncs, with the mutex; may be nil.
 	atSyncs func(m *machine, point string)
+	// atPromotion runs after each statement of a promotion, with the mutex; may be nil.
+	atPromotion func(m *machine, sql string)
 	// interrupt runs at each point of a rewind, with the mutex; may be nil.
 	interrupt func(point string)
 }
@@ -426,6 +428,9 @@ func (w *world) settled() error {
 		if m.skips || w.records.SkipsSyncs(m.UUID) {
 			return fmt.Errorf("%s skips syncs, or has a record of that", m.Name)
 		}
+		if m != source && m.replicating && m.semiSync {
+			return fmt.Errorf("the applier of %s waits for semi-sync", m.Name)
+		}
 		if m != source && !m.readOnly {
 			return fmt.Errorf("%s accepts writes, too", m.Name)
 		}
@@ -566,7 +571,7 @@ func (m *machine) replicate() {
 	if m.up && m.replicating {
 		m.checkWhole("replicates")
 	}
-	blocked := !m.receives() || m.backup != "" || m.w.maria && m.semiSync // its own commits wait
+	blocked := !m.receives() || m.backup != "" || m.semiSync // its own commits wait
 	if !m.up || m.stopping || !m.replicating || m.lags || blocked || m.executed.ContainsSet(m.w.stored) {
 		return
 	}

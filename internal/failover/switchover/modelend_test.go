@@ -84,9 +84,7 @@ func (w *world) rebuilt() (source *machine, others []*machine) {
 		}
 		m.executed, m.waiting, m.client = w.stored, gtid.Set{}, 0
 		m.replica, m.replicating, m.readOnly, m.startsReadOnly = true, true, true, true
-		if w.maria {
-			m.semiSync, m.readOnlySessions = false, false
-		}
+		m.semiSync, m.readOnlySessions = false, false
 		others = append(others, m)
 	}
 	return source, others

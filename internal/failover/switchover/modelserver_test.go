@@ -50,6 +50,7 @@ type machine struct {
 	broken   bool    // it cannot persist settings, because its disk is full
 	feeder   *member // the node from which it replicates; nil for any node that answers
 	marked   bool    // it has the mark of an emergency
+	mute     bool    // the answer to the present statement is lost
 	replica  bool
 	executed gtid.Set
 	// waiting is a transaction in the binlog. Its client waits for an acknowledgement, over the
@@ -306,6 +307,7 @@ func (m *machine) change(sql string, clock time.Time) error {
 		defer m.restart()
 	}
 	m.crashes = max(0, m.crashes-1)
+	defer m.promotionStep(sql)
 	has := func(text string) bool { return strings.Contains(sql, text) }
 	switch {
 	case m.broken && has("PERSIST"):
@@ -600,6 +602,9 @@ func (l *line) deliver(sql string, answers chan<- reply) {
 		r.columns, r.rows = []string{"id"}, [][]string{{strconv.Itoa(l.id)}}
 	} else if !done {
 		r.columns, r.rows, r.err = l.to.run(sql)
+	}
+	if l.to.mute {
+		l.to.mute, r = false, reply{err: errBroken}
 	}
 	w.mu.Unlock()
 	if !w.chance(trouble) {

@@ -9,14 +9,16 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/raftlog/meta"
 )
 
-// A promotion begins with STOP REPLICA, and a server does not show who has stopped it. If the step undo cannot
-// reverse that stop, it sets roster.Record.Interrupted, and the leader tries again until it succeeds.
+// A promotion stops replication, persists semi-sync, and removes the channel. A server does not show who has done
+// that. If the step undo cannot reverse it, it sets roster.Record.Interrupted, and the leader tries again until it
+// succeeds.
 
 // dismiss makes the new server of a failed switch a replica again, as far as it was one.
 func (r *Runner) dismiss(ctx context.Context, sw *roster.Switch, c mysqlctl.Conn) error {
@@ -28,19 +30,28 @@ func (r *Runner) dismiss(ctx context.Context, sw *roster.Switch, c mysqlctl.Conn
 		return err
 	}
 	errant := sw.Overrules(health.ErrantTransactions) && st.Channel == nil
-	if st.Replicating || sw.Stopped || halted(sw, st) != nil || errant { // an older leader may still be promoting it
-		return c.Bar(ctx, r.still(sw))
-	}
-	if st.Channel == nil {
+	switch {
+	case st.Replicating && st.SemiSync && sw.SemiSync && promoting(sw): // it has restarted within the promotion
+	case st.Replicating || sw.Stopped || halted(sw, st) != nil || errant: // an older leader may still be promoting it
+		err := c.Bar(ctx, r.still(sw))
+		if err == nil && sw.SemiSync && promoting(sw) {
+			err = c.SemiSyncOff(ctx, r.still(sw))
+		}
+		return err
+	case st.Channel == nil:
 		return r.rejoiner.Connect(ctx, c, sw.To, false, r.still(sw))
 	}
 	return c.Reinstate(ctx, st.Channel, r.fleet.Host.Nodes(), r.still(sw))
 }
 
+// promoting reports whether a failed switch has begun its promotion.
+func promoting(sw *roster.Switch) bool {
+	return slices.ContainsFunc(sw.Took, func(t roster.StepTime) bool { return t.Step == roster.StepPromote })
+}
+
 // noteInterrupted records that dismiss has failed, if the switch may have stopped its new server.
 func (r *Runner) noteInterrupted(ctx context.Context, sw *roster.Switch) error {
-	promoting := slices.ContainsFunc(sw.Took, func(t roster.StepTime) bool { return t.Step == roster.StepPromote })
-	if !promoting || sw.Stopped || r.fleet.Stream.Status().Node.Format < formats.Interrupted {
+	if !promoting(sw) || sw.Stopped || r.fleet.Stream.Status().Node.Format < formats.Interrupted {
 		return nil
 	}
 	return r.fleet.Store.During(sw).Put(ctx, roster.InterruptedPrefix+sw.To, meta.Encode(true))
@@ -51,7 +62,7 @@ func (u *upkeep) checkInterrupted(ctx context.Context, revision uint64) (done bo
 	return true
 }
 
-// resumeInterrupted starts the replicas that a failed promotion has stopped. It reports whether there was one.
+// resumeInterrupted calls resume for each server with the record. It reports whether it has changed one.
 func (u *upkeep) resumeInterrupted(ctx context.Context, allowed func(context.Context) error) bool {
 	var group sync.WaitGroup
 	var resumed atomic.Bool
@@ -61,20 +72,11 @@ func (u *upkeep) resumeInterrupted(ctx context.Context, allowed func(context.Con
 			continue
 		}
 		group.Go(func() {
-			err := u.fleet.Change(ctx, u.fleet.Dial, s, func(c mysqlctl.Conn) error { // a pool would keep the claim
-				if err := c.Claim(ctx, allowed); err != nil {
-					return err
-				}
-				st, err := c.State(ctx)
-				if err != nil || !st.ReadOnly || !st.Channel.Stopped() {
-					return err
-				}
-				if err = c.Reinstate(ctx, st.Channel, u.fleet.Host.Nodes(), allowed); err == nil {
-					u.log.Info("started a replica that a failed switch had stopped", "server", s.Name)
-					resumed.Store(true)
-				}
-				return err
-			})
+			changed, err := u.resume(ctx, s, allowed)
+			if changed && err == nil {
+				u.log.Info("a server replicates again after its failed promotion", "server", s.Name)
+				resumed.Store(true)
+			}
 			if err == nil {
 				err = u.fleet.Store.PutIf(ctx, roster.InterruptedPrefix+s.Name, nil,
 					func(now *roster.Roster) bool { return now.Same(seen, roster.SwitchKey) })
@@ -86,4 +88,43 @@ func (u *upkeep) resumeInterrupted(ctx context.Context, allowed func(context.Con
 	}
 	group.Wait()
 	return resumed.Load()
+}
+
+// resume reverses what a failed promotion has left at a server. A restart starts its channel, if it still has one, but
+// the applier then waits for semi-sync. resume returns no error for a server that it leaves to an operator.
+func (u *upkeep) resume(
+	ctx context.Context, s mysqlctl.Server, allowed func(context.Context) error,
+) (changed bool, _ error) {
+	err := u.fleet.Change(ctx, u.fleet.Dial, s, func(c mysqlctl.Conn) error { // a pool would keep the claim
+		if err := c.Claim(ctx, allowed); err != nil {
+			return err
+		}
+		st, err := c.State(ctx)
+		switch {
+		case err == nil && !st.ReadOnly && u.fleet.Now().Of(s.Name).Unfenced:
+			return errors.New("it is not fenced yet")
+		case err != nil || !st.ReadOnly:
+			return err
+		case st.Channel == nil && (st.UUID != s.UUID || st.Executed.IsEmpty()): // an operator is replacing its data
+			return nil
+		case st.Channel == nil: // it may have been writable, so it needs the checks of a rejoin
+			changed = true
+			return u.rejoiner.AttachServer(ctx, s, false, func(ctx context.Context) error {
+				err := allowed(ctx)
+				if errors.Is(err, roster.ErrChanged) { // its new account also changes the settings
+					_, err = u.fleet.IdleReplica(ctx, s.Name)
+				}
+				return err
+			})
+		case st.Channel.Stopped(), st.Replicating && st.SemiSync:
+			changed = true
+			return c.Reinstate(ctx, st.Channel, u.fleet.Host.Nodes(), allowed)
+		}
+		return c.SemiSyncOff(ctx, allowed)
+	})
+	if rejoin.NeedsOperator(err) {
+		u.log.Warn("cannot make a server a replica after its failed promotion", "server", s.Name, "error", err)
+		return false, nil
+	}
+	return changed, err
 }

@@ -73,7 +73,7 @@ func NewRunner(cfg Config) *Runner {
 		skipBacklog: skipBacklog,
 		failed:      map[string]time.Time{},
 	}
-	r.upkeep = newUpkeep(cfg.Fleet, cfg.Log, func() time.Time { return r.now() })
+	r.upkeep = newUpkeep(cfg.Fleet, cfg.Rejoiner, cfg.Log, func() time.Time { return r.now() })
 	return r
 }
 
@@ -98,6 +98,7 @@ func (r *Runner) Run(ctx context.Context) error {
 // lead carries out switches until ctx ends.
 func (r *Runner) lead(ctx context.Context) error {
 	defer r.pool.Close()
+	var stored roster.Switch // by this call, which does not outlast the leadership
 	for {
 		now := r.fleet.Now()
 		sw, err := now.Switch()
@@ -116,6 +117,7 @@ func (r *Runner) lead(ctx context.Context) error {
 		}
 		began := time.Now()
 		log := r.cfg.Log.With("to", sw.To, "step", sw.Step)
+		sw.FirstAttempt, stored = sw.ID == stored.ID && sw.Step == stored.Step, roster.Switch{}
 		err = r.step(ctx, sw)
 		if ctx.Err() != nil {
 			return ctx.Err() // the next leader repeats the step
@@ -132,7 +134,7 @@ func (r *Runner) lead(ctx context.Context) error {
 		}
 		sw.LongWrite = sw.LongWrite || errors.As(err, new(mysqlctl.LongWrite))
 		next := sw.Next(err, took)
-		if next.Step == roster.StepDone {
+		if next.Step == roster.StepDone || next.Step == roster.StepUndo && !sw.Failover {
 			r.cfg.Attempt.End()
 		}
 		if next.Step == roster.StepFailed && !sw.OnlyLate && !sw.LongWrite && sw.Step != roster.StepDrain {
@@ -144,6 +146,7 @@ func (r *Runner) lead(ctx context.Context) error {
 		if err := r.fleet.Store.Save(ctx, sw.Step, next); err != nil {
 			return err
 		}
+		stored = next
 	}
 }
 
@@ -230,13 +233,16 @@ func (r *Runner) still(sw *roster.Switch) func(context.Context) error {
 	}
 }
 
-// report tells the other nodes the backlog or the error of a failover. Either may be nil.
+// report tells the other nodes the backlog or the error of a failover, or why a promotion is repeated. Either may
+// be nil.
 func (r *Runner) report(sw *roster.Switch, backlog *uint64, failed error) {
-	if !sw.Failover {
+	unanswered := sw.Step == roster.StepPromote && errors.Is(failed, roster.ErrAgain)
+	if !sw.Failover && !unanswered {
 		return
 	}
 	now := detect.AttemptReport{
 		ID: sw.ID, Epoch: r.fleet.Stream.Status().Epoch, At: r.now().UTC(), Server: sw.To, Backlog: backlog,
+		Unanswered: unanswered,
 	}
 	if failed != nil {
 		now.Error = strings.ReplaceAll(failed.Error(), "\n", "; ")

@@ -124,8 +124,12 @@ const promoteTime = 30 * time.Second
 
 // promote makes the new server writable. After a final error, the old source becomes writable
 // again. So promote returns such an error only if the new server is certainly not promoted, or has
-// not answered for too long. A lost answer proves nothing.
+// not answered for too long. A lost answer proves nothing, and neither does a refused connection.
+//
+// The server is certainly not promoted if it answers as a read-only server or a replica, or if no leader has sent
+// the statement that makes it writable. Only the first attempt knows the latter, and only while its node still leads.
 func (r *Runner) promote(ctx context.Context, sw *roster.Switch, to mysqlctl.Server) error {
+	unsent := sw.FirstAttempt
 	err := r.fleet.Change(ctx, r.connector(sw), to, func(c mysqlctl.Conn) error {
 		if err := r.afterEmergency(ctx, sw, c); err != nil {
 			return err
@@ -151,7 +155,9 @@ func (r *Runner) promote(ctx context.Context, sw *roster.Switch, to mysqlctl.Ser
 		defer approached()
 		allowed := func(ctx context.Context) error {
 			approached()
-			return r.still(sw)(ctx)
+			err := r.still(sw)(ctx)
+			unsent = unsent && err != nil
+			return err
 		}
 		if err := c.Claim(ctx, r.still(sw)); err != nil {
 			return errors.Join(locked, err)
@@ -170,6 +176,8 @@ func (r *Runner) promote(ctx context.Context, sw *roster.Switch, to mysqlctl.Ser
 	switch {
 	case asked == nil && (st.ReadOnly || st.Replicating):
 		return err
+	case asked != nil && unsent && r.still(sw)(ctx) == nil:
+		return fmt.Errorf("%w; %s does not answer, and has not been made writable", err, to.Name)
 	case late:
 		return fmt.Errorf("%w; %s may accept writes when it answers again: make it read-only", err, to.Name)
 	}

@@ -8,15 +8,17 @@ import (
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/variable"
 )
 
 // upkeep does the leader's regular work between two switches. It runs on the goroutine of the Runner.
 type upkeep struct {
-	fleet *fleet.Fleet
-	log   *slog.Logger
-	now   func() time.Time
+	fleet    *fleet.Fleet
+	rejoiner *rejoin.Rejoiner
+	log      *slog.Logger
+	now      func() time.Time
 	// idleEvery is the time between two rounds.
 	idleEvery time.Duration
 	// last has the last run of each chore, by its name.
@@ -34,9 +36,9 @@ type upkeep struct {
 	reopenError string // of the last attempt of reopenSource
 }
 
-func newUpkeep(f *fleet.Fleet, log *slog.Logger, now func() time.Time) *upkeep {
+func newUpkeep(f *fleet.Fleet, j *rejoin.Rejoiner, log *slog.Logger, now func() time.Time) *upkeep {
 	return &upkeep{
-		fleet: f, log: log, now: now, idleEvery: time.Second,
+		fleet: f, rejoiner: j, log: log, now: now, idleEvery: time.Second,
 		last: map[string]choreRun{}, stuck: map[string]time.Time{},
 	}
 }

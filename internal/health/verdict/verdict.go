@@ -52,6 +52,8 @@ type Facts struct {
 	Switching bool
 	// Promoting means that this switch still goes forward. It is false while a failed one is undone.
 	Promoting bool
+	// Unanswered names the new server of this switch if it is unknown whether its promotion has worked.
+	Unanswered string
 	// Managed means that the source is a managed server. Unguarded is why it could accept writes after a
 	// start, or "".
 	Managed   bool

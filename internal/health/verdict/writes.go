@@ -26,6 +26,11 @@ const quorumOnly = "kingbus config set acknowledge=quorum"
 func writesIn(v Verdict, f Facts, s Situation) Writes {
 	w := v.Writes
 	switch {
+	case f.Promoting && f.Unanswered != "":
+		w.Text = f.Unanswered + " has stopped answering during its promotion, and may already accept writes. " +
+			"So kingbus makes no other server writable yet"
+		w.Next = "start " + f.Unanswered + ", or repair the network. Otherwise, wait: kingbus gives that server up " +
+			"30 s after the time limit of the switch"
 	case f.Promoting:
 		w.Next = "wait: kingbus ends the switch by itself"
 	case f.Switching || w.Next != "":

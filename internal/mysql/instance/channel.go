@@ -146,8 +146,8 @@ func Processes(c Conn) string {
 const erUnknownTable = 1109
 
 func (s *State) readApplier(ctx context.Context, c Conn) error {
-	if s.Channel.Lag() == 0 || !s.Manageable() {
-		return nil
+	if err := s.readUnacknowledged(ctx, c); err != nil || s.Channel.Lag() == 0 || !s.Manageable() {
+		return err
 	}
 	rows, err := processRows(ctx, c, "state AS waits",
 		"state LIKE 'Waiting for % lock' AND user = 'system user' LIMIT 1")
@@ -155,5 +155,18 @@ func (s *State) readApplier(ctx context.Context, c Conn) error {
 	for _, v := range rows {
 		s.ApplierLock = strings.TrimPrefix(v["waits"], "Waiting for ")
 	}
+	return err
+}
+
+// readUnacknowledged asks only a replica with semi-sync. Its status is OFF after a timeout, and then nothing waits.
+func (s *State) readUnacknowledged(ctx context.Context, c Conn) error {
+	s.Unacknowledged = false
+	if !s.SemiSync || s.Channel == nil || s.MariaDB() {
+		return nil
+	}
+	status, err := Show(ctx, c, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_%'")
+	clients, _ := strconv.Atoi(status[s.SemiSyncVariable("clients")])
+	wanted, _ := strconv.Atoi(s.Variables[s.SemiSyncVariable("wait_for_replica_count")])
+	s.Unacknowledged = IsOn(status[s.SemiSyncVariable("status")]) && clients < max(wanted, 1)
 	return err
 }

@@ -25,7 +25,7 @@ const (
 	GTIDs
 	// Channels can wait while another session stops replication.
 	Channels
-	// Applier is the lock for which a lagging applier waits. It needs Channels.
+	// Applier is the lock for which a lagging applier waits, and Unacknowledged. It needs Role and Channels.
 	Applier
 	// Options completes Channel.Options for the default channel. It needs Channels.
 	Options
@@ -93,6 +93,8 @@ type State struct {
 	Others      []Channel
 	Replicating bool
 	ApplierLock string
+	// Unacknowledged means that the commits of a MySQL replica wait for semi-sync replicas, and that it has too few.
+	Unacknowledged bool
 
 	// Locks and LockTrial.
 	Block    Block

@@ -30,6 +30,8 @@ type Server struct {
 	End    binlog.Position
 	// DoDB is binlog_do_db. ApplierWaits is the state of a blocked applier.
 	DoDB, ApplierWaits string
+	// SemiSyncClients counts its semi-sync replicas.
+	SemiSyncClients int
 	// Backup is the user of the session BackupID, which holds the lock of a backup, or "". The session ReaderID
 	// then exists, too.
 	Backup string
@@ -163,6 +165,11 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 	case sql == "SHOW ALL SLAVES STATUS" && maria,
 		sql == "SHOW SLAVE STATUS" && version.Older(s.Variables["version"], "8.4"):
 		return s.channels(strings.NewReplacer("Source", "Master", "Replica_", "Slave_"))
+	case sql == "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_%'":
+		return []string{"Variable_name", "Value"}, [][]string{
+			{"Rpl_semi_sync_source_status", s.Variables["rpl_semi_sync_source_enabled"]},
+			{"Rpl_semi_sync_source_clients", fmt.Sprint(s.SemiSyncClients)},
+		}
 	case begins("SELECT state AS waits"):
 		return row("waits", s.ApplierWaits)
 	case sql == "SHOW GRANTS":
