@@ -180,6 +180,7 @@ func knownOfData() []failure {
 		{api.CodeSurplus, roster.ErrNeedsCopy, "rebuild the server as the error says"},
 		{api.CodeConflict, mysqlctl.ErrNotReceiving, "fix the cause, and run `kingbus server rejoin` again"},
 		{api.CodeConflict, mysqlctl.ErrNotMoved, "fix the cause, and run the command again"},
+		{api.CodeConflict, mysqlctl.ErrLeftovers, "remove the files as the error says, and run the command again"},
 		{api.CodeSurplus, rejoin.ErrSurplus, ""},
 		{api.CodeSurplus, mysqlctl.ErrCopying, ""},
 		{

@@ -96,11 +96,12 @@ func logs(name, need string) func(*Case) Findings {
 }
 
 // refusesWrites finds settings that a promotion does not change. At a MariaDB, it ends read-only transactions.
+// A rebuild turns them on, until its end.
 func refusesWrites(c *Case) (all Findings) {
 	for _, name := range []string{"offline_mode", "transaction_read_only"} {
 		f := c.setting(name, "OFF", "it would refuse the writes of applications, because "+name+" is ON")
 		f.Detail = name
-		all = append(all, when(c.On(name) && !c.MariaDB() && !c.Source.On(name), f)...)
+		all = append(all, when(c.On(name) && !c.MariaDB() && !c.Source.On(name) && c.Rewinding == "", f)...)
 	}
 	return all
 }

@@ -53,7 +53,7 @@ func crashedRelaxed(c *Case) Findings {
 	if c.Source == nil && c.Backup == nil {
 		f.Next += ". Before that, make a sound server the source"
 	}
-	if c.Relaxed.Own() && c.Rebuilds && !c.Replicating && c.Left == "" && c.Backup == nil {
+	if c.Relaxed.Own() && c.Rebuilds && !c.Replicating && c.Left == "" && c.Rewinding == "" && c.Backup == nil {
 		f.Next = "kingbus rebuilds it by itself"
 		if c.Source == nil {
 			f.Next += " once a replica is the source, and `kingbus status` has the command for that. If you have " +

@@ -66,6 +66,12 @@ const CopyFiles = 10
 // neither restore them, nor rebuild the server after a crash.
 const SourceSyncs = 10
 
+// Heard is the data format from which the leader stores HeardKey, and so can tell a power loss from a restore.
+const Heard = 11
+
+// HeardKey is the setting with the last sign of life of an idle source that skips the sync of its binlog.
+const HeardKey = "heard"
+
 // Scheduler is the data format from which the cluster records that the source runs its events.
 const Scheduler = 9
 
@@ -175,6 +181,7 @@ func incidentSettings() []Record {
 			"how a replaced source has ended, until it is a replica, by name",
 		},
 		{Setting, "interrupted/", Interrupted, nil, "`true` for a replica that a failed promotion may have stopped"},
+		{Setting, HeardKey, Heard, nil, "the last sign of life of an idle source that skips the sync of its binlog"},
 		{Setting, "stopping/", Stopping, nil, "the last process of a server that has announced its stop, by name"},
 		{Setting, "crashed/", 8, nil, "the tables without transactions of a former source that has crashed, by name"},
 		{
@@ -309,7 +316,7 @@ func failoverReports() []Record {
 	return []Record{
 		{
 			Report, "watch", 6,
-			map[string]uint16{"paused": 7, "watched": 7, "stalled_at": 10, "syncs": SourceSyncs},
+			map[string]uint16{"paused": 7, "watched": 7, "stalled_at": 10, "syncs": SourceSyncs, "short": Heard},
 			"how a node has seen the source end, and which server the leader would promote",
 		},
 		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},

@@ -28,6 +28,7 @@ func Waiting(format uint16) (out []string) {
 		{Interrupted, "the restart of a replica after its failed promotion"},
 		{Scheduler, "the start of the event scheduler at a new source"},
 		{LeaderStarts, "the options that keep the shutdown of a MariaDB replica from hanging"},
+		{Heard, "the automatic failover of a source that returns from a power loss with a short binlog"},
 		{ArchivedClock, "the source's clock in the archive"},
 		{Drifts, "the lasting record of a failed backup test, and the preference for backups of known servers"},
 		{FinalArchive, "the record of `kingbus server leave` that the archive ends on purpose"},

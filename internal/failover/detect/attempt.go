@@ -92,7 +92,8 @@ func (m *Monitor) unanswered(last *roster.Switch) string {
 		return ""
 	}
 	reports := append(slices.Collect(maps.Values(m.attempts.All())), m.cfg.Attempt.last.Load())
-	if slices.ContainsFunc(reports, func(a *AttemptReport) bool { return a != nil && a.ID == last.ID && a.Unanswered }) {
+	waits := func(a *AttemptReport) bool { return a != nil && a.ID == last.ID && a.Unanswered }
+	if slices.ContainsFunc(reports, waits) {
 		return last.To
 	}
 	return ""

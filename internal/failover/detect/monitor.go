@@ -36,6 +36,8 @@ type Monitor struct {
 	hangs    meta.Section[*hangReport]
 	hang     atomic.Pointer[hangReport]
 
+	// shortDoubt is why replaceShort leaves the source to an operator, or "".
+	shortDoubt atomic.Pointer[string]
 	// marked means that an emergency may have left marks since findEmergencies has looked.
 	marked atomic.Bool
 
@@ -103,6 +105,8 @@ type watchReport struct {
 	Answers bool `json:"answers,omitempty"`
 	// Syncs is NoSkipping of verdict.Facts. Only the leader sets it.
 	Syncs string `json:"syncs,omitempty"`
+	// Short is that of verdict.Facts. Only the leader sets it.
+	Short bool `json:"short,omitempty"`
 }
 
 // NewMonitor returns a Monitor, and begins the exchange of its reports.
@@ -121,6 +125,7 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 		others: meta.NewSection[*watchReport](cfg.Reports, "watch"),
 	}
 	m.own.Paused = m.record.exists()
+	m.shortDoubt.Store(new(string))
 	m.surveys, m.pause = newSurveys(cfg.Reports), &countdown{fleet: cfg.Fleet, log: cfg.Log}
 	m.attempts = meta.NewSection[*AttemptReport](cfg.Reports, "attempt")
 	m.attempts.Report(cfg.Attempt.last.Load)
@@ -157,7 +162,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	group.Go(func() { m.resumeWatch(ctx) })
 	for _, work := range []func(context.Context){
 		m.keepGuarantee, m.noteDrained, m.findEmergencies, m.settleCauses, m.survey, m.watchCommits, m.replaceStalled,
-		m.keepSyncs,
+		m.keepSyncs, m.noteHeard, m.replaceShort,
 	} {
 		group.Go(func() { fleet.WhileLeading(ctx, m.fleet.Stream, work) })
 	}
@@ -202,7 +207,7 @@ func (m *Monitor) seen(uuid string) (all watchReport) {
 		all.Open, all.Direct = all.Open || r.Open, all.Direct || r.Open && r.Direct
 		all.Crash, all.Shutdown = all.Crash || r.Crash && r.Epoch >= epoch, all.Shutdown || r.Shutdown
 		all.Stalled, all.Answers = all.Stalled || r.Stalled && r.Open, all.Answers || r.Answers
-		all.Silent = all.Silent || r.Silent
+		all.Silent, all.Short = all.Silent || r.Silent, all.Short || r.Short
 		all.Unimported, all.Syncs = cmp.Or(r.Unimported, all.Unimported), cmp.Or(r.Syncs, all.Syncs)
 		if r.Candidate != "" || r.NoCandidate != "" {
 			all.Candidate, all.NoCandidate = r.Candidate, r.NoCandidate
@@ -265,7 +270,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	f.Backlog, f.Detection = m.surveys.knownBacklog(st.Epoch), closedAfter
 	m.addStall(&f, now, values)
 	f.CrashedRelaxed, f.Relaxed = now.RelaxedServers(source.Name, f.Linked)
-	f.SkipsBinlogSync = now.Relaxed(source.UUID).Own
+	f.SkipsBinlogSync, f.Short = now.Relaxed(source.UUID).Own, seen.Short && !f.Linked
 	f.Emergency = now.Source.Emergency
 	f.Unguarded = now.Unguarded(source)
 	f.Unwatched = seen.Paused && !seen.Watched && m.needsWatchdog(source)

@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
+	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -61,7 +62,11 @@ func (m *Monitor) survey(ctx context.Context) {
 }
 
 // Alternatives returns those of the last survey if this node leads.
-func (m *Monitor) Alternatives() fleet.Alternatives { return *m.surveys.alternatives.Load() }
+func (m *Monitor) Alternatives() fleet.Alternatives {
+	a := *m.surveys.alternatives.Load()
+	a.Automatic, a.Manual = verdict.ShortSource(m.Facts(), *m.shortDoubt.Load())
+	return a
+}
 
 // reportedFinding is a health.Finding in the leader's report. It has no fix.
 type reportedFinding struct {

@@ -5,8 +5,9 @@ import (
 	"kingbus/internal/replication/source"
 )
 
-// Alternatives are what the managed servers offer if the source answers, but cannot be followed. kingbus only advises
-// a failover then, because a deliberate restore or a changed password looks like a server that has lost its data.
+// Alternatives are what the managed servers offer if the source answers, but cannot be followed. kingbus mostly only
+// advises a failover then, because a deliberate restore or a changed password looks like a server that has lost its
+// data.
 type Alternatives struct {
 	// Others means that there is a managed server beside the source. ByTool means that another tool promotes them.
 	Others, ByTool bool
@@ -18,6 +19,11 @@ type Alternatives struct {
 	// Absent names a replica that cannot be promoted, if the source has skipped the sync of its binlog for
 	// kingbus_source_syncs. Otherwise, it is "".
 	Absent string
+	// Unready is what that replica lacks if it answers, with the fix.
+	Unready string
+	// Automatic and Manual are the results of verdict.ShortSource.
+	Automatic bool
+	Manual    string
 }
 
 // Advise returns the next step for a problem of the link. The way that keeps the most data comes first.
@@ -25,7 +31,14 @@ func (a Alternatives) Advise(p source.Problem) string {
 	if p.Denied() && a.Prepare != "" {
 		p.Action += ". " + a.Prepare
 	}
+	if p.PowerLoss && a.Automatic {
+		p.Action = "wait: kingbus replaces the source by itself"
+	} else if p.PowerLoss && a.Manual != "" {
+		p.Action = "decide yourself: kingbus starts no failover, because " + a.Manual + ". To go on: " + p.Action
+	}
 	switch {
+	case p.PowerLoss && a.Replica == "" && a.Unready != "":
+		return "no replica is ready, so repair " + a.Absent + ": " + a.Unready + ". Then, " + p.Action
 	case p.PowerLoss && a.Replica == "" && a.Absent != "":
 		name := input.Shell(a.Absent)
 		return "no replica is ready, so start " + a.Absent + ". If its data are lost, run " +

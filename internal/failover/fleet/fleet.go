@@ -22,6 +22,8 @@ type Fleet struct {
 	Dial   mysqlctl.Dialer
 	// Served is Stream.Status with what clients can get from the archive. Optional.
 	Served func() stream.Status
+	// Binlog is needed only for an automatic rebuild, and with kingbus_source_syncs = innodb.
+	Binlog Binlog
 	// Suspected returns what backups have found against the server with a UUID. It must not wait. Optional.
 	Suspected func(uuid string) health.Suspicion
 	// Filters has the binlog filter that a leader has read from the source. Optional.

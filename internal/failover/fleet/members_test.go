@@ -66,6 +66,12 @@ func TestAlternatives(t *testing.T) {
 			Alternatives{Others: true, Absent: "r1"}, source.Problem{PowerLoss: true},
 			[]string{"kingbus restore into DIR --to latest --replica", "kingbus server rejoin r1", own},
 		},
+		{
+			Alternatives{Others: true, Absent: "r1", Unready: "`START REPLICA`"}, source.Problem{PowerLoss: true},
+			[]string{"START REPLICA", own},
+		},
+		{Alternatives{Others: true, Replica: "r1", Automatic: true}, source.Problem{PowerLoss: true}, nil},
+		{Alternatives{Others: true, Replica: "r1", Manual: "why"}, source.Problem{PowerLoss: true}, []string{own}},
 		{Alternatives{Others: true}, behind, []string{"kingbus server list", own}},
 		{Alternatives{Others: true, ByTool: true, Replica: "r1"}, behind, []string{own}},
 		{Alternatives{Others: true, Member: "g3"}, purged, []string{"kingbus source switch g3 --promoted", own}},

@@ -68,7 +68,11 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 	}
 	if len(replicas) > 0 && f.Now().Relaxed(source.UUID).ByKingbus() {
 		byPriority := func(a, b Listed) int { return cmp.Compare(a.Priority.Rank(), b.Priority.Rank()) }
-		s.Alternatives.Absent = slices.MaxFunc(replicas, byPriority).Name
+		absent := slices.MaxFunc(replicas, byPriority)
+		s.Alternatives.Absent = absent.Name
+		if absent.err == nil {
+			s.Alternatives.Unready = absent.Findings.With(health.BlocksFailover).Line()
+		}
 	}
 	switch {
 	case mode == variable.FailoverFollow:

@@ -1,11 +1,16 @@
 package mysqlctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
+	"strings"
 	"time"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
@@ -66,9 +71,41 @@ func (c Conn) CloneFrom(ctx context.Context, donor Server, allowed func(context.
 		return err
 	}
 	starts()
-	return c.exec(ctx,
+	err = c.exec(ctx,
 		fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s REQUIRE SSL", instance.Literal(donor.User),
 			instance.Literal(donor.Host), donor.Port, instance.Literal(donor.Password)))
+	if wire.IsCode(err, erFileExists) {
+		st, _ := instance.Read(ctx, c, instance.Settings) // without it, the command has a placeholder
+		return fmt.Errorf("%w. Remove them on its machine with `%s`, and start the copy again. The cause: %w",
+			ErrLeftovers, removeLeftovers(st.Variables), err)
+	}
+	return err
+}
+
+// ErrLeftovers is returned if CLONE finds the files of an earlier copy. MySQL does not remove them after a crash.
+var ErrLeftovers = errors.New("an interrupted copy has left files behind")
+
+const erFileExists = 1086 // ER_FILE_EXISTS_ERROR
+
+// removeLeftovers returns the shell command that removes these files. CLONE writes each one beside the file that it
+// is to replace.
+func removeLeftovers(variables map[string]string) string {
+	data := cmp.Or(variables["datadir"], "DATADIR")
+	command := []string{"find", input.Shell(data)}
+	for _, name := range []string{
+		"innodb_data_home_dir", "innodb_undo_directory", "innodb_log_group_home_dir", "innodb_directories",
+	} {
+		for dir := range strings.SplitSeq(variables[name], ";") {
+			full := path.Clean(dir) + "/" // with the slash, find follows a symbolic link
+			if !path.IsAbs(dir) {
+				full = path.Join(data, dir) + "/"
+			}
+			if !strings.HasPrefix(full, path.Clean(data)+"/") && !slices.Contains(command, input.Shell(full)) {
+				command = append(command, input.Shell(full))
+			}
+		}
+	}
+	return strings.Join(command, " ") + " -name '*.#clone' -prune -exec rm -r {} +"
 }
 
 // stopping reports whether a STOP REPLICA is known to run.

@@ -190,7 +190,7 @@ func (j *Rejoiner) AttachServer(
 			err = c.AwaitReceiver(ctx)
 		}
 		refused := errors.Is(err, mysqlctl.ErrNotReceiving) || errors.Is(err, mysqlctl.ErrNotMoved)
-		if refused && fleet.NeedsCopy(now(), st.Executed) {
+		if refused && cannotResume(now(), st) {
 			return roster.CopyAdvice(server.Name, c.MariaDB(), err)
 		}
 		return err

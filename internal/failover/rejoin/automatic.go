@@ -30,11 +30,13 @@ type Automatic struct {
 	fleet    *fleet.Fleet
 	log      *slog.Logger
 	note     func(context.Context, journal.Event)
+	// searches has the last *removals of each server, by its UUID.
+	searches sync.Map
 }
 
 // NewAutomatic returns an Automatic. note is journal.Recorder.Note.
 func NewAutomatic(j *Rejoiner, log *slog.Logger, note func(context.Context, journal.Event)) *Automatic {
-	return &Automatic{j, j.fleet, log, note}
+	return &Automatic{rejoiner: j, fleet: j.fleet, log: log, note: note}
 }
 
 // Run works whenever this node leads, until ctx ends.

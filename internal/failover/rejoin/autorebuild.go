@@ -101,12 +101,12 @@ func (a *Automatic) mayDestroy(ctx context.Context, p copyPlan) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range slices.Sorted(maps.Keys(own)) {
-		if !donor[name] {
-			return &leftError{why: p.From + " lacks its " + name}
-		}
+	missing := slices.DeleteFunc(slices.Sorted(maps.Keys(own)), func(name string) bool { return donor[name] })
+	name, err := a.unexplained(ctx, p.state, missing)
+	if name != "" {
+		return &leftError{why: p.From + " lacks its " + name}
 	}
-	return nil
+	return err
 }
 
 // checkRedundancy returns a *leftError if the source would have the only data during a copy.
@@ -213,6 +213,9 @@ func (a *Automatic) advanceCopy(ctx context.Context, s mysqlctl.Server, w *roste
 	*w = next
 	a.log.Info("rebuilding a former source", "server", s.Name, "from", p.From, "attempt", w.Copies)
 	copied, err := j.startCopy(ctx, p, allowed)
+	if errors.Is(err, mysqlctl.ErrLeftovers) { // each further copy would fail alike
+		return &leftError{"its copies have failed: " + err.Error(), true}
+	}
 	if copied.Down {
 		a.log.Warn("a rebuilt server has stopped after its copy", "server", s.Name,
 			"next_step", "start it, unless a supervisor does")

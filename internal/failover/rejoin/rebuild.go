@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -202,7 +203,7 @@ func (j *Rejoiner) planCopy(ctx context.Context, name string, terms copyTerms) (
 		}
 	}
 	p.Done = !terms.force && !p.copying && clean &&
-		!fleet.NeedsCopy(now, to.Read().Executed) && to.Observed().Crash == "" && !partial &&
+		!cannotResume(now, to.Read()) && to.Observed().Crash == "" && !partial &&
 		!to.Observed().Relaxed.Own() && (!barred || replacedBy(rewind, to.Read(), now))
 	if p.Done {
 		return p, nil
@@ -215,6 +216,13 @@ func (j *Rejoiner) planCopy(ctx context.Context, name string, terms copyTerms) (
 	p.state, p.donorFindings = to.Read(), donor.Findings
 	p.warn(donor, j.fleet.Alone(&to).Open())
 	return p, err
+}
+
+// cannotResume reports whether the nodes refuse a server as a replica until it has a copy. They also refuse a MySQL
+// that has lost transactions of its own, because it would skip them.
+func cannotResume(now stream.Status, st instance.State) bool {
+	own := func(sid gtid.SID) bool { return !st.MariaDB() && sid.UUID.String() == st.UUID }
+	return fleet.NeedsCopy(now, st.Executed) || slices.ContainsFunc(st.Lacks(now.Executed).SIDs(), own)
 }
 
 // warn adds the doubts about the donor, and what the findings of the server mean for a copy.

@@ -146,6 +146,7 @@ func newSite(t *testing.T) *site {
 		}
 		return s.two, nil
 	})
+	f.Binlog, _ = binlogWith(t, "DROP TABLE other", new(int))
 	t.Cleanup(f.Close)
 	s.Automatic = NewAutomatic(NewRejoiner(f, s, s), slog.New(slog.DiscardHandler), nil)
 	s.one, s.two = s.add("db1", uuidOne), s.add("db2", uuidTwo)

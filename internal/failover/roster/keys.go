@@ -6,6 +6,7 @@ import (
 	"maps"
 	"strings"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/raftlog/meta"
 )
@@ -32,6 +33,7 @@ const (
 	ChainKey     = "chain"
 	EventsKey    = "events"
 	SchedulerKey = "scheduler"
+	HeardKey     = formats.HeardKey
 )
 
 // The other keys. Roster describes the values. The number of a rewind follows rewindPrefix.
@@ -77,6 +79,7 @@ var clusterKeys = map[string]func(*Roster, []byte){
 	EmergencyKey: func(r *Roster, v []byte) { r.Source.Emergency = v != nil },
 	EventsKey:    func(r *Roster, v []byte) { r.Source.eventsErr = meta.Decode(v, &r.Source.events) },
 	SchedulerKey: func(r *Roster, v []byte) { lenient(v, &r.Source.Scheduler) },
+	HeardKey:     func(r *Roster, v []byte) { lenient(v, &r.Source.heard) },
 	ChainKey: func(r *Roster, v []byte) {
 		if meta.Decode(v, &r.Source.Chain) != nil {
 			r.Source.Chain = mysqlctl.Chain{}

@@ -2,6 +2,7 @@ package roster
 
 import (
 	"context"
+	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
@@ -91,4 +92,21 @@ func (r *Roster) RelaxedServers(source string, followed bool) (crashed, relaxed 
 		}
 	}
 	return crashed, relaxed
+}
+
+// Heard is the value of HeardKey. It is a sign of life of a source with kingbus_source_syncs = innodb.
+type Heard struct {
+	UUID string `json:"uuid"`
+	// At is when the leader has heard the source, by the source's clock. A later commit is not recorded here.
+	At time.Time `json:"at"`
+	// After is the ID of its Relaxed.Crash if kingbus has followed it after that crash.
+	After string `json:"after,omitempty"`
+}
+
+// Heard returns the record of the source with a UUID, or the zero value.
+func (s Source) Heard(uuid string) Heard {
+	if s.heard.UUID != uuid {
+		return Heard{}
+	}
+	return s.heard
 }

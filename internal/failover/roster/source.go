@@ -27,6 +27,7 @@ type Source struct {
 	hasGuarantee, hasShutdown bool
 	events                    map[string]bool
 	eventsErr                 error
+	heard                     Heard
 }
 
 // Guarantee is the value of GuaranteeKey: the source's verdict.Guarantee when a leader last had a

@@ -108,6 +108,7 @@ type world struct {
 	records   *roster.Roster  // the same, decoded
 	stored    gtid.Set        // transactions in the stream
 	source    mysqlctl.Server // the source that the stream followed last
+	binlog    []logged        // the transactions in the stream, in their order
 	machines  []*machine
 	confirmed gtid.Set
 	promoted  map[uint64]string // promoted server of each switch
@@ -244,6 +245,9 @@ func (w *world) opens(m *machine) {
 	}
 	if m.holes {
 		w.failed("%s is promoted after a crash without the sync of its binlog: %+v", m.Name, sw)
+	}
+	if sw.Automatic && w.machine(sw.From).restored {
+		w.failed("a failover undoes the restore of %s: %+v", sw.From, sw)
 	}
 	w.promoted[sw.ID] = m.Name
 	w.replaces(m, sw)

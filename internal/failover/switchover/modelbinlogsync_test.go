@@ -31,6 +31,8 @@ type binlogDisk struct {
 	holes bool
 	// unlogged are the transactions that it has without their binlog.
 	unlogged gtid.Set
+	// restored means that an operator has put a snapshot in place of its data, and wants it to stay the source.
+	restored bool
 	// lateSkip is the last statement that has set sync_binlog to 0.
 	lateSkip string
 }
@@ -167,7 +169,7 @@ func TestModelSourceSyncs(t *testing.T) {
 		w.beginWithSourceSyncs(ctx)
 		scenes := []func(context.Context, *machine){
 			w.syncsFollowRole, w.syncsConditions, w.syncsByHand, w.syncsNewLeaders, w.syncsEmergency,
-			w.crashedIsReplaced, w.crashedReturns, w.crashedIsShort, w.syncsCutOff, w.crashedGuards,
+			w.crashedIsReplaced, w.crashedReturns, w.syncsCutOff, w.crashedGuards,
 			w.crashedIsRestored, w.syncsRemoved,
 		}
 		for i, scene := range scenes {
@@ -381,18 +383,6 @@ func (w *world) crashedReturns(ctx context.Context, source *machine) {
 	w.locked(func() { source.quiet = true })
 	sw := w.finish(ctx, roster.Switch{To: w.replicas(source, func(*machine) {})[0].Name, Seconds: 10})
 	w.expect(sw.Step == roster.StepDone && sw.AwaitsCopy, "%+v", sw)
-	w.replacedByCopy(source)
-}
-
-// crashedIsShort: the source returns without a commit. Only an operator replaces it.
-func (w *world) crashedIsShort(ctx context.Context, source *machine) {
-	w.locked(func() {
-		source.powerOff()
-		source.start()
-	})
-	time.Sleep(lookTime)
-	w.expectSource(source, "although it answers")
-	w.finish(ctx, roster.Switch{Failover: true, Force: true, Seconds: 60})
 	w.replacedByCopy(source)
 }
 

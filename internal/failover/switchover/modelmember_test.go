@@ -176,7 +176,7 @@ func (m *member) pull() {
 	}
 	for _, set := range []gtid.Set{s.executed, s.waiting} {
 		if !w.stored.ContainsSet(set) {
-			w.stored = plus(w.stored, set)
+			w.store(set, "")
 		}
 	}
 	m.applyLocked()
@@ -275,6 +275,7 @@ func (m *member) newRunner() *Runner {
 		},
 	}
 	cfg := configOf(fleet.New(m, host, m.w.dial(m, "runner")), m.w.log.With("node", m.name))
+	cfg.Fleet.Binlog = m.w.readBinlog
 	cfg.Rejoiner = rejoin.NewRejoiner(cfg.Fleet, engine{m}, vault{m.w})
 	cfg.Ports, m.port.drainer = m.ports, routing.NewDrainer(&m.port)
 	r := NewRunner(cfg)
@@ -286,7 +287,9 @@ func (m *member) link() fleet.Link {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	l := fleet.Link{Stopped: followedIn(m.settings).Stopped, Followed: m.heard && m.w.leader != m, Drained: m.drained}
-	l.Diverged = m.w.machine(followedIn(m.settings).Server).short()
+	source := m.w.machine(followedIn(m.settings).Server)
+	l.Diverged = source.short()
+	l.Short = l.Diverged && m.w.leader == m && !l.Stopped && !source.cut[m]
 	if m.linked != nil {
 		l.Since, l.Followed, l.Guarantee = m.since, true, m.linked.guarantee()
 	}
@@ -371,7 +374,8 @@ func (m *member) Status() stream.Status {
 		enabled = "ON"
 	}
 	st := stream.Status{
-		Epoch: m.epoch, Executed: m.stored, SourceEnd: sourceEnd(m.stored),
+		Epoch: m.epoch, Executed: m.stored, SourceEnd: sourceEnd(m.stored), Now: time.Now(),
+		Transactions: m.stored.Count(),
 		Source: stream.Source{
 			UUID: m.source.UUID, Host: m.source.Host, Port: m.source.Port, Version: version,
 			Variables: map[string]string{"rpl_semi_sync_" + name + "_enabled": enabled},

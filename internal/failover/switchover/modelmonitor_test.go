@@ -33,8 +33,10 @@ func (m *member) boot(ctx context.Context) {
 	}
 	m.linked, m.unlinked, m.drained = nil, time.Now(), time.Time{}
 	m.closed, m.heard, m.said, m.reports = false, false, detect.ReachReport{}, &meta.Reports{}
+	servers := fleet.New(m, m.runner.fleet.Host, m.dialSteady)
+	servers.Binlog = m.w.readBinlog
 	monitor := detect.NewMonitor(detect.MonitorConfig{
-		Fleet: fleet.New(m, m.runner.fleet.Host, m.dialSteady), Attempt: m.runner.cfg.Attempt,
+		Fleet: servers, Attempt: m.runner.cfg.Attempt,
 		Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,
 		FS: m.disk, Dir: "/", Watchdog: m.watchdog, Every: monitorEvery,
 		Archive: vault{m.w}, Voters: m.w.voters,

@@ -74,6 +74,9 @@ const noneReady = ". No server is ready for that yet: `kingbus server list` show
 // byHand returns the next step once the source is lost.
 func byHand(f Facts) string {
 	next := "start the source, or make sure that it stays down and run `kingbus source failover`"
+	if f.Short {
+		next = "run `kingbus source failover --force`"
+	}
 	if f.NoCandidate != "" {
 		next += noneReady
 	}
@@ -159,7 +162,7 @@ func obstacle(f Facts) (why, next string) {
 		return unsettledShutdown, "wait until kingbus has read it"
 	case f.Ending == EndShutdown && !f.AcceptLoss:
 		return unreadShutdown, startSource
-	case f.Answers && !f.Linked:
+	case f.Answers && !f.Linked && !f.Short:
 		return "the source answers, but kingbus cannot follow it",
 			"`kingbus source show` says why, and what to do"
 	case f.Unwatched && !f.AcceptLoss && f.Linked:

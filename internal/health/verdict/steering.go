@@ -19,7 +19,7 @@ func (f Facts) DelayText() string {
 	if f.Stalled && f.Stall.Limit > 0 {
 		return ", once a commit has hung for " + f.Stall.Limit.String()
 	}
-	if f.Delay == 0 {
+	if f.Delay == 0 || f.Short {
 		return ""
 	}
 	return ", after a delay of " + f.Delay.String()

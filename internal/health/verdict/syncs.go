@@ -62,3 +62,17 @@ func CrashedSource(source, candidate string) string {
 	return source + " has crashed, and needs a copy. Run `kingbus source switch " + input.Shell(candidate) +
 		"`, after which kingbus rebuilds it"
 }
+
+// ShortSource reports whether kingbus replaces a source with a short binlog by itself once a replica is ready.
+// Otherwise, it returns why not, or "" if kingbus_source_syncs plays no part. doubt is why Facts.Short is false.
+func ShortSource(f Facts, doubt string) (automatic bool, why string) {
+	if !f.Short {
+		return false, doubt
+	}
+	f.NoCandidate, f.Promoting = "", false
+	v := failoverOf(f)
+	if v.Code == FailoverReady {
+		return true, ""
+	}
+	return false, cmp.Or(v.Obstacle, "the setting failover is not auto")
+}

@@ -35,6 +35,8 @@ type Facts struct {
 	AnswersAt string
 	// Answers means that the source runs, but cannot be followed, for example because its key has changed.
 	Answers bool
+	// Short means that such a source has lost the end of its binlog in a power loss, so that it counts as lost.
+	Short bool
 	// Unblock is the SQL with which the source admits blocked hosts again.
 	Unblock string
 	// ShutOut is why an application of the former source cannot log in to this one, or "". LockedOut names the

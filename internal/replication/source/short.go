@@ -7,7 +7,7 @@ import (
 
 // explainShort puts the cause and the way on before a refusal of a source that may have lost the end of its
 // binlog in a power loss. A restored snapshot looks the same, and a failover would undo that restore. So the
-// operator decides.
+// operator decides, unless package detect has more evidence.
 func explainShort(f *facts, s standing, refusal error) {
 	var p *Problem
 	if !errors.As(refusal, &p) || !p.Diverged || s.other(f) || !lostEnd(f, s) {

@@ -30,7 +30,8 @@ type syncsFault struct {
 	name string
 	// hit returns when the machines may start again.
 	hit func(*syncsRound)
-	// returns means that the source is back before a failover, so that the operator has to follow the status.
+	// returns means that the source is back before a failover. If its binlog is short, kingbus replaces it by itself.
+	// If it is complete, the operator has to follow the status.
 	returns bool
 }
 
@@ -38,6 +39,7 @@ type syncsFault struct {
 var syncsFaults = []syncsFault{
 	{name: "power loss with the leader", hit: func(r *syncsRound) { r.loseSource(r.leadHere, r.cutPower) }},
 	{name: "power loss of everything", hit: (*syncsRound).loseEverything, returns: true},
+	{name: "quick reboot", hit: (*syncsRound).quickReboot, returns: true},
 	{name: "crash", hit: func(r *syncsRound) { r.loseSource(r.leadApart, r.crash) }},
 	{name: "power loss with a follower", hit: func(r *syncsRound) { r.loseSource(r.leadApart, r.cutPower) }},
 	{name: "crash and return", hit: (*syncsRound).crashAndReturn, returns: true},
@@ -69,6 +71,8 @@ type syncsRound struct {
 	stop         func() // the writers
 	// wiped means that the replica has lost its data.
 	wiped bool
+	// delayed means that failover-delay is set until the source is replaced.
+	delayed bool
 }
 
 // useSourceSyncs follows docs/source-syncs.md.
@@ -184,15 +188,33 @@ func (r *syncsRound) begin() {
 	r.note("%s leads, and %s is the source", r.leader, r.source)
 }
 
-// loseSource keeps the source down until kingbus has replaced it.
+// loseSource keeps the source down until kingbus has replaced it. Meanwhile, an application drops a table and renames
+// another one, which must not prevent the rebuild.
 func (r *syncsRound) loseSource(setUp, hit func(*machine)) {
 	setUp(r.source)
+	r.source.server.query("CREATE DATABASE IF NOT EXISTS staging")
+	r.source.server.query("CREATE TABLE staging.import (id INT PRIMARY KEY)")
+	r.source.server.query("CREATE TABLE staging.next (id INT PRIMARY KEY)")
 	r.begin()
 	hit(r.source)
 	wait.For(r.t, "a failover", rig.Paced(lookPause, func() error {
 		s, err := r.look()
 		return cmp.Or(err, wait.That(s.Source.Connected && s.Source.ServerID == r.replica.server.ServerID, "none"))
 	}))
+	r.replica.server.query("DROP TABLE staging.import")
+	r.replica.server.query("RENAME TABLE staging.next TO staging.done")
+	r.replica.server.query("DROP TABLE staging.done")
+}
+
+// quickReboot starts the source's machine again within the delay of a failover.
+func (r *syncsRound) quickReboot() {
+	r.leader.node.Insist("config", "set", "failover-delay=1h")
+	r.leadApart(r.source)
+	r.begin()
+	r.cutPower(r.source)
+	r.repair()
+	r.source.start()
+	r.delayed = true
 }
 
 // crashAndReturn starts the source before a failover. Its machine keeps the end of the binlog in memory.
@@ -239,7 +261,7 @@ func (r *syncsRound) restoreReplica(advice string) {
 	must(r.t, err)
 }
 
-// followStatus runs the commands that the status prints, until the other server is the source.
+// followStatus runs the commands that the status prints, until the other server is the source. It forces no failover.
 func (r *syncsRound) followStatus() {
 	restored := r.wiped
 	wait.For(r.t, "another source", rig.Paced(lookPause, func() error {
@@ -252,7 +274,10 @@ func (r *syncsRound) followStatus() {
 		}
 		return cmp.Or(r.takeStep(s), fmt.Errorf("the status says: %s; %+v", s.Source.NextStep, s.Verdict.Syncs))
 	}))
-	must(r.t, wait.That(r.commands != nil, "the source was replaced without a command that has succeeded"))
+	if r.delayed {
+		r.leader.node.Insist("config", "set", "failover-delay=0")
+		r.delayed = false
+	}
 	if restored { // a restore brings no persisted variables
 		r.prepare(r.replica, "--yes")
 	}
@@ -265,10 +290,9 @@ func (r *syncsRound) takeStep(s api.Status) (err error) {
 	case r.wiped && strings.Contains(next, "restore into"):
 		r.restoreReplica(next)
 	case r.wiped:
-	case strings.Contains(next, "after a power loss"):
+	case strings.Contains(s.Source.Error, "as after a power loss"):
 		// The alert KingbusWritesBlocked goes by this code.
 		must(r.t, wait.That(s.Verdict.Writes.Code == verdict.WritesBlocked, "%+v", s.Verdict.Writes))
-		_, err = r.obey(next, forced)
 	case s.Verdict.Syncs != nil && strings.Contains(s.Verdict.Syncs.Text, "source switch"):
 		_, err = r.obey(s.Verdict.Syncs.Text, "source switch")
 	}

@@ -115,7 +115,7 @@ func archived(s meta.Settings) map[string]json.RawMessage {
 	values := journal.Without(s.Values)
 	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
 		return strings.HasPrefix(key, formats.RewindFilePrefix) || key == formats.NotifiedKey ||
-			key == formats.SeenBackupsKey
+			key == formats.SeenBackupsKey || key == formats.HeardKey
 	})
 	return values
 }
