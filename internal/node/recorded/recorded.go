@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/journal"
+	"kingbus/internal/storage/archive/backups"
 )
 
 // Note records the event of a command, unless the command has failed. It returns err.
@@ -120,6 +121,18 @@ func (s Servers) Accept(ctx context.Context, findings health.Findings) error {
 			"finding %s of %s was accepted: %s", f.ID, f.Server, roster.Clip(f.Text))
 	}
 	return err
+}
+
+// EndDrifts implements admin.Servers.
+func (s Servers) EndDrifts(
+	ctx context.Context, matches func(backups.Drift) bool, how backups.DriftEnd,
+) (backups.Drifts, error) {
+	ended, err := s.Servers.EndDrifts(ctx, matches, how)
+	for _, d := range ended {
+		err = Note(ctx, s.Journal, err, journal.SettingChanged,
+			"finding backup_test_failed of %s has ended: %s", d.Server, how)
+	}
+	return ended, err
 }
 
 // Revoke implements admin.Servers.

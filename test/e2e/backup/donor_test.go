@@ -63,6 +63,9 @@ func TestBadDonor(t *testing.T) {
 				})
 				s.repairDrift(replica)
 			}
+			if long && !s.flavour.MariaDB() {
+				s.gaps(replica)
+			}
 		})
 	}
 }
@@ -122,6 +125,30 @@ func (s *site) repairDrift(db *mysqltest.Instance) {
 	if p := s.restore(s.lastOf(db), "--to", "latest", "--dry-run").Plan; len(p.Doubts) > 0 {
 		s.Errorf("got %+v", p.Doubts)
 	}
+}
+
+// gaps gives a replica a gap that holds a statement, and then one that holds only a row.
+func (s *site) gaps(db *mysqltest.Instance) {
+	s.awaitReplica(db)
+	s.query(db, "STOP REPLICA")
+	commit := func(sql string) (applyIt func()) {
+		before := s.executed(s.source)
+		s.query(s.source, sql)
+		id := s.executed(s.source).Subtract(before).Line()
+		return func() {
+			s.query(db, "SET GLOBAL super_read_only = OFF; SET gtid_next = '"+id+"'; "+sql+
+				"; SET gtid_next = AUTOMATIC; SET GLOBAL super_read_only = ON")
+		}
+	}
+	drop := commit("DROP TABLE IF EXISTS d.fresh")
+	commit("INSERT INTO d.cold VALUES (2)")
+	commit("INSERT INTO d.cold VALUES (3)")()
+	create := append([]string{"backup", "create", "--from", db.Addr()}, s.login...)
+	rig.Wants(s.T, s.run(1, nil, create...), "That transaction has a statement")
+	rig.Wants(s.T, s.awaitWarning("backup_failed", true).Text, db.Addr(), "a gap that holds a statement")
+	drop()
+	s.create(db)
+	s.run(0, nil, "backup", "test")
 }
 
 // lastOf returns the ID of the newest backup of a server.
