@@ -16,8 +16,9 @@ import (
 	"kingbus/test/kit/product"
 )
 
-// undrained is the commit of 0.7.0, the last release whose switchover closed the connections at once.
-const undrained = "f938cb41"
+// baseline is the commit of 0.8.0, whose drain did not wait for the clean-up after a transaction. A switchover may
+// pause writers with autocommit at most 1.25 times as long as with that release.
+const baseline = "58629754"
 
 // portLoad is what runs through the ports during a switchover. Each node has one writer with autocommit.
 type portLoad struct {
@@ -27,9 +28,9 @@ type portLoad struct {
 	open time.Duration
 }
 
-// drain measures what the wait for running statements adds to the pause of a switchover.
+// drain compares the pause of a switchover with that of the baseline.
 func (b *bench) drain(ctx context.Context) (err error) {
-	binary, err := b.undrainedBinary(ctx)
+	binary, err := b.baselineBinary(ctx)
 	if err != nil {
 		return err
 	}
@@ -58,15 +59,15 @@ func (b *bench) drain(ctx context.Context) (err error) {
 				return t.settle(ctx)
 			}
 		}
-		if err := alternate(b.rounds(9), round(present, load.name), round(old, load.name+", 0.7.0")); err != nil {
+		if err := alternate(b.rounds(9), round(present, load.name), round(old, load.name+", 0.8.0")); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// undrainedBinary returns Config.Baseline, or builds 0.7.0 from the history of the clone.
-func (b *bench) undrainedBinary(ctx context.Context) (string, error) {
+// baselineBinary returns Config.Baseline, or builds 0.8.0 from the history of the clone.
+func (b *bench) baselineBinary(ctx context.Context) (string, error) {
 	if b.cfg.Baseline != "" {
 		return filepath.Abs(b.cfg.Baseline)
 	}
@@ -77,8 +78,8 @@ func (b *bench) undrainedBinary(ctx context.Context) (string, error) {
 	const build = `mkdir "$2" && cd "$2" && git -C "$0" archive "$1" | tar -x && ` +
 		`CGO_ENABLED=0 go build -trimpath -o kingbus ./cmd/kingbus`
 	tree := b.newDir("release")
-	if out, err := exec.CommandContext(ctx, "sh", "-c", build, root, undrained, tree).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build 0.7.0: %w: %s; you can name its binary with --baseline", err, out)
+	if out, err := exec.CommandContext(ctx, "sh", "-c", build, root, baseline, tree).CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build 0.8.0: %w: %s; you can name its binary with --baseline", err, out)
 	}
 	return filepath.Join(tree, "kingbus"), nil
 }
