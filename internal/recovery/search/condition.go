@@ -56,6 +56,9 @@ func parseConditions(texts []string) (where []condition, err error) {
 		switch {
 		case !ok && connective.MatchString(text), c.op == opExact && hidesCondition(text):
 			return nil, invalid("%.80q has several conditions: give each by itself, or put the value in quotes", text)
+		case !ok && c.op == opLike && strings.Contains(text, `\`):
+			return nil, invalid(`the pattern for %.80q is no valid string. As in SQL, \' is a quote inside `+
+				`the string, and \\\\ matches one backslash`, c.column)
 		case !ok:
 			return nil, invalid("%.80q is no condition: write it like id=42, name='Ann', note=NULL, new.price=0, "+
 				"old.price>0, id IN (1,2), id BETWEEN 1 AND 9, url LIKE '%%.org', or email CHANGED", text)
@@ -109,7 +112,7 @@ var (
 	compareSyntax = regexp.MustCompile(`^(<=|>=|<>|!=|<|>|=)\s*` + valueSyntax + `$`)
 	wordSyntax    = regexp.MustCompile(`(?i)^(?:IS\s+)?(NOT\s+)?(NULL|CHANGED)$`)
 	rangeSyntax   = regexp.MustCompile(`(?i)^(NOT\s+)?BETWEEN\s+` + valueSyntax + `\s+AND\s+` + valueSyntax + `$`)
-	likeSyntax    = regexp.MustCompile(`(?i)^(NOT\s+)?LIKE\b\s*` + valueSyntax + `$`)
+	likeSyntax    = regexp.MustCompile(`(?i)^(NOT\s+)?LIKE\b\s*((?s:['"].*)|` + valueSyntax + `)$`)
 	listSyntax    = regexp.MustCompile(
 		`(?i)^(NOT\s+)?IN\s*\(((?:\s*` + valueSyntax + `\s*,)*\s*` + valueSyntax + `\s*)\)$`,
 	)
@@ -142,7 +145,13 @@ func parseComparison(text string) (c condition, ok bool) {
 	case is(rangeSyntax):
 		c.not, c.op, c.values = m[1] != "", opBetween, m[2:]
 	case is(likeSyntax):
-		c.not, c.op, c.values = m[1] != "", opLike, m[2:]
+		c.not, c.op, c.values = m[1] != "", opLike, m[2:3]
+		if quoted := m[2]; quoted[0] == '\'' || quoted[0] == '"' {
+			// A server removes backslashes twice: from the string, and then from the pattern.
+			t := lexer.Dialect{}.Tokens(quoted, 1)[0]
+			c.values[0] = t.Text
+			return c, t.Kind == lexer.String && t.End == len(quoted)
+		}
 	case is(listSyntax):
 		c.not, c.op, c.values = m[1] != "", opIn, oneValue.FindAllString(m[2], -1)
 	case is(compareSyntax) && (m[1] != "=" || c.image != ""):

@@ -23,6 +23,7 @@ func TestConditions(t *testing.T) {
 		"a between 2026-01-31 14:00 and 'b AND c'": "a BETWEEN 2026-01-31 14:00|b AND c",
 
 		"a like '%x=1 AND b%'": "a LIKE %x=1 AND b%", "new.a NOT LIKE x_": "new a not LIKE x_", "a LIKE''": "a LIKE",
+		`a LIKE 'x\'\\\%'`: `a LIKE x'\\%`, `a LIKE 'x\'`: "", "a LIKE 'x' 'y'": "", `a='x\\n\'`: `a = x\\n\`,
 		"a LIKE": "", "a LIKEx": "", "a LIKE NULL": "", "a LIKE 'x' AND b=1": "",
 		"id": "", "=4": "", "id==4": "", "a=1 and b=2": "", "a>1 and b": "", "a IN ()": "", "a IN (1,)": "",
 		"a IN (NULL)": "", "a<NULL": "", "new.a=1,2": "", "new.a=": "", "t.a=1": "", "new.a CHANGED": "",

@@ -38,6 +38,25 @@ const users = `CREATE TABLE users (id INT PRIMARY KEY, name VARCHAR(9) CHARSET u
 		(3, 'ann', 18446744073709551614, 'b', 9.99, '2026-02-01', '100:00', '2026-01-30', 2, 'b', 2);
 	INSERT INTO users (id) VALUES (4);`
 
+// selectsAsSQL checks that a condition finds those deleted rows of a table that the server finds in the table twin.
+func (e *example) selectsAsSQL(table, condition string) {
+	e.Helper()
+	var got [][]string
+	r := e.deletes(0, table, "--where", condition)
+	for _, m := range regexp.MustCompile(`delete  id=(\d)`).FindAllStringSubmatch(r.output, -1) {
+		got = append(got, m[1:])
+	}
+	want := query(e.T, e.source, "SELECT id FROM "+e.schema+".twin old WHERE "+condition+" ORDER BY id")
+	if len(want) == 0 || fmt.Sprint(got) != fmt.Sprint(want) {
+		e.Errorf("%s: the server selects %v, and the search ended with %v", condition, want, r)
+	}
+}
+
+const escapes = `CREATE TABLE texts (id INT PRIMARY KEY, v VARCHAR(20), b VARBINARY(20) AS (v) STORED);
+	INSERT INTO texts (id, v) VALUES (1, 'App\\Models'), (2, 'AppModels'), (3, 'a\nb'), (4, '5%'), (5, '5\\x'),
+		(6, 'it''s "a"'), (7, 'a\\'), (8, 'a_\t\0\Z');
+	CREATE TABLE twin SELECT * FROM texts; DELETE FROM texts`
+
 // testConditions: a condition selects the rows that the server selects.
 func (s *site) testConditions(t *testing.T) {
 	s.example(t, "as SQL", users+"CREATE TABLE twin SELECT * FROM users; DELETE FROM users", func(e *example) {
@@ -48,20 +67,22 @@ func (s *site) testConditions(t *testing.T) {
 			"flags <= 2", "name IS NOT NULL", "name LIKE 'j_R%'", "name NOT LIKE '%g'", "code LIKE 'a%'",
 			"hash LIKE 'a_'", "day LIKE '2026-01%'", "n LIKE '%15'", "state LIKE 'P%'",
 		} {
-			var got [][]string
-			r := e.deletes(0, "users", "--where", condition)
-			for _, m := range regexp.MustCompile(`delete  id=(\d)`).FindAllStringSubmatch(r.output, -1) {
-				got = append(got, m[1:])
-			}
-			want := query(e.T, e.source, "SELECT id FROM "+e.schema+".twin old WHERE "+condition+" ORDER BY id")
-			if len(want) == 0 || fmt.Sprint(got) != fmt.Sprint(want) {
-				e.Errorf("%s: the server selects %v, and the search ended with %v", condition, want, r)
-			}
+			e.selectsAsSQL("users", condition)
 		}
 		names(e.T, e.deletes(0, "user"), `did you mean "`+e.schema+`.users"`, "no such table")
 		names(e.T, e.deletes(8, "users", "--where", "id=1,2"), "cannot store", "id IN (1,2)")
 		names(e.T, e.deletes(0, "users", "--where", "name=ANN"), "only by case", "name IN ('ANN')")
 		e.refused(e.T, []string{"--table", e.schema + ".users", "--where", "state=PAID"}, "only by case")
+	})
+	s.example(t, "backslashes in LIKE", escapes, func(e *example) {
+		for _, condition := range []string{
+			`v LIKE 'App\\\\Models%'`, `v NOT LIKE 'App\\\\Models%'`, `v LIKE 'App\\Models'`, `v LIKE 'App\Models'`,
+			`v LIKE '%\n%'`, `v LIKE '5\%'`, `v LIKE '5\\%'`, `v LIKE '5\\\\%'`, `v LIKE 'it\'s%'`, `v LIKE "%\"a"""`,
+			`v LIKE 'a\\'`, `v LIKE '%\\'`, `b LIKE '%\\\\_'`, `b LIKE 'a\_\t\0\Z'`,
+		} {
+			e.selectsAsSQL("texts", condition)
+		}
+		names(e.T, e.deletes(0, "texts", "--where", `v='App\Models'`), "delete  id=1")
 	})
 	s.example(t, "rows that the binlog lacks", orders+items("ON DELETE CASCADE"), func(e *example) {
 		mistake := e.write("DELETE FROM orders; TRUNCATE items")
