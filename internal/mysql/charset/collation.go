@@ -84,6 +84,9 @@ func NewCollation(name string) *Collation {
 	return c
 }
 
+// Pads reports whether spaces at the end of a text do not count (PAD SPACE).
+func (c *Collation) Pads() bool { return c.pads }
+
 // Key returns the key of a text in UTF-8.
 func (c *Collation) Key(text string) Key {
 	if c.pads {

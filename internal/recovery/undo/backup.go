@@ -21,7 +21,7 @@ func (j *job) refuse(format string, args ...any) error {
 // it is about the tables whose changes were chosen so far.
 func (j *job) useBackup(tables ...scan.Name) string {
 	if len(tables) == 0 {
-		return useBackups(j.archiveCommand(j.chosenNames()), j.plan.Restore)
+		return useBackups(j.archiveCommand(j.chosenNames()), j.plan.Restore) + j.alsoChildren(j.chosenNames())
 	}
 	var commands []string
 	for _, schema := range schemasOf(tables) {
@@ -29,7 +29,29 @@ func (j *job) useBackup(tables ...scan.Name) string {
 	}
 	return useBackups(j.archiveCommand(tables), j.plan.Restore) +
 		". Then copy the old tables into a new schema at the source, and take the lost rows from there: `" +
-		strings.Join(commands, " && ") + "`"
+		strings.Join(commands, " && ") + "`" + j.alsoChildren(tables)
+}
+
+// alsoChildren returns a sentence about the known child tables that a copy of some tables would lack, or "".
+func (j *job) alsoChildren(tables []scan.Name) string {
+	var names []string
+	for _, name := range tables {
+		t := j.tables[name]
+		if t == nil {
+			continue
+		}
+		for _, l := range t.children {
+			copied := slices.Contains(tables, scan.Name{Schema: l.Schema, Table: l.Table})
+			if !copied && (l.acts(rows.Delete) || l.acts(rows.Update)) && len(names) < maxListed {
+				names = appendNew(names, l.Schema+"."+l.Table)
+			}
+		}
+	}
+	if names == nil || j.inversion != nil {
+		return ""
+	}
+	return ". If the mistake has deleted or replaced rows, or changed keys, it has cascaded. Then also copy " +
+		strings.Join(names, ", ") + ", and their child tables"
 }
 
 func (j *job) chosenNames() (names []scan.Name) {
@@ -124,10 +146,10 @@ type cascades struct {
 	moved movedKeys
 }
 
-// refuseCascades returns the refusal for cascades. Its way on names all tables that they can reach.
-func (j *job) refuseCascades(ctx context.Context, c cascades) error {
+// reached returns the chosen tables, and all that some foreign keys and their cascades can reach.
+func (j *job) reached(ctx context.Context, links []*link) []scan.Name {
 	var tables []scan.Name
-	for queue := c.links; len(queue) > 0 && len(tables) < maxListed; queue = queue[1:] {
+	for queue := slices.Clone(links); len(queue) > 0 && len(tables) < maxListed; queue = queue[1:] {
 		l := queue[0]
 		parent := scan.Name{Schema: l.ParentSchema, Table: l.ParentTable}
 		for _, name := range []scan.Name{parent, {Schema: l.Schema, Table: l.Table}} {
@@ -140,10 +162,27 @@ func (j *job) refuseCascades(ctx context.Context, c cascades) error {
 			}
 		}
 	}
-	if c.moved.count > 0 && j.inversion == nil {
-		return j.refuseMoved(&c.moved, j.useBackup(tables...))
+	return appendNew(tables, j.chosenNames()...)
+}
+
+// settleCascades returns the refusal for cascades, unless the request accepts them or this is a survey. In any case,
+// the way on with a backup names all tables that they can reach.
+func (j *job) settleCascades(ctx context.Context, c cascades) error {
+	tables := j.reached(ctx, c.links)
+	j.plan.RestoreTables = j.archiveCommand(tables)
+	switch {
+	case c.why == "":
+		return nil
+	case c.moved.count > 0 && j.inversion == nil:
+		return j.refuseMoved(ctx, &c.moved, j.useBackup(tables...))
+	case j.reach == nil:
+		return j.refuseCascade(c.why, c.first, tables)
 	}
-	return j.refuseCascade(c.why, c.first, tables)
+	for _, l := range c.links { // the plan of a survey is shown only if no script follows
+		j.warn("the foreign key %s may also have deleted or changed rows of %s.%s. Only a backup has these rows, so "+
+			"this plan and --new-table lack them", l.Name, l.Schema, l.Table)
+	}
+	return nil
 }
 
 func (j *job) refuseCascade(why, first string, tables []scan.Name) error {

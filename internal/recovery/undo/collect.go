@@ -165,7 +165,7 @@ func (c *collector) transaction(ctx context.Context) error {
 		case e.Statement != nil && e.Statement.Comment:
 			c.passes, c.known = c.selection.Statement(e.Statement)
 		case e.Statement != nil:
-			err = c.query(e.Statement)
+			err = c.query(ctx, e.Statement)
 		case e.Change != "" && !e.Undone:
 			c.events++
 			err = c.event(ctx, e)
@@ -231,7 +231,7 @@ func (c *collector) outcome() error {
 }
 
 // query handles a statement.
-func (c *collector) query(s *scan.Statement) error {
+func (c *collector) query(ctx context.Context, s *scan.Statement) error {
 	effect := s.Effect()
 	if c.copier != nil {
 		c.copier.forget(effect)
@@ -245,6 +245,9 @@ func (c *collector) query(s *scan.Statement) error {
 	case c.isChosen && effect.Kind.ChangesRows():
 		why := fmt.Sprintf("%s is in statement format, so the binlog lacks its old rows: %.100q",
 			c.txName(), s.Masked())
+		for _, name := range effect.Tables {
+			_ = c.define(ctx, c.tableOf(name)) // only so that the advice can name the child tables
+		}
 		return &Refusal{why, c.useBackup(effect.Tables...) + needsRowFormat}
 	case c.isChosen && harmlessDDL(effect):
 		c.warn("the script does not undo %.100q in %s", s.Masked(), c.txName())

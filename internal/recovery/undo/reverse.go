@@ -45,8 +45,8 @@ func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
 		return err
 	}
 	r.endTransaction()
-	if r.cascades.why != "" && (j.reach == nil || r.cascades.moved.count > 0) {
-		return r.refuseCascades(ctx, r.cascades)
+	if err := r.settleCascades(ctx, r.cascades); err != nil {
+		return err
 	}
 	r.completePlan()
 	if !j.plan.Complete {

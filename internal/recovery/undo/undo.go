@@ -137,7 +137,6 @@ func (j *job) run(ctx context.Context) error {
 	if err := j.collect(ctx, beginnings); err != nil {
 		return err
 	}
-	j.plan.RestoreTables = j.archiveCommand(j.chosenNames())
 	w := bufio.NewWriterSize(pieces{j}, pieceSize)
 	if err := j.reverse(ctx, w); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -182,8 +183,10 @@ func TestCascades(t *testing.T) {
 	for _, flavour := range cascadeFlavours(t) {
 		t.Run(flavour, func(t *testing.T) {
 			u := newUndoer(t, flavour)
-			u.execute(u.app, shop)
+			u.execute(u.app, shop, teams)
 			u.followAdvice()
+			u.changedKeys()
+			u.replacedParent()
 			for _, step := range need.More(t, []func(*undoer){(*undoer).laterChanges}, []func(*undoer){
 				(*undoer).laterChanges, (*undoer).filters, (*undoer).migrations, (*undoer).inexact,
 			}) {
@@ -210,6 +213,62 @@ func (u *undoer) followAdvice() {
 	u.Logf("%s\n%s", refusal, out)
 	u.says(out, "row changes of cascades, from the backup "+id+": 13")
 	u.runScript()
+	u.undone(want)
+}
+
+// copyOldTables follows the advice to restore the shop as shop_before.
+func (u *undoer) copyOldTables(refusal string) {
+	u.Helper()
+	u.execute(u.app, "DROP DATABASE IF EXISTS shop_before")
+	advice := rig.ReadAdvice(u.T, refusal).Choose("restore table").Fill("NAME", "dba")
+	advice.Follow(func(args ...string) (string, error) {
+		return u.kingbus(slices.Concat(args, u.login[2:],
+			[]string{"--yes", "--mysqld", u.mysqld, "--work-dir", u.work})...)
+	}, nil)
+}
+
+// teams has keys whose change leads to CASCADE, to SET NULL, and to each of them after the other.
+const teams = `CREATE TABLE teams (id INT PRIMARY KEY);
+	CREATE TABLE members (id INT PRIMARY KEY, team INT, UNIQUE (team, id),
+		FOREIGN KEY (team) REFERENCES teams (id) ON UPDATE CASCADE);
+	CREATE TABLE rooms (id INT PRIMARY KEY, team INT UNIQUE,
+		at TIMESTAMP DEFAULT '2020-01-01' ON UPDATE CURRENT_TIMESTAMP,
+		FOREIGN KEY (team) REFERENCES teams (id) ON UPDATE SET NULL);
+	CREATE TABLE doors (id INT PRIMARY KEY, team INT, FOREIGN KEY (team) REFERENCES rooms (team) ON UPDATE CASCADE);
+	CREATE TABLE badges (id INT PRIMARY KEY, team INT, member INT,
+		FOREIGN KEY (team, member) REFERENCES members (team, id) ON UPDATE SET NULL);
+	INSERT INTO teams VALUES (1), (2), (9); INSERT INTO members VALUES (10, 1), (20, 2);
+	INSERT INTO rooms (id, team) VALUES (1, 1), (2, 2), (9, 9); INSERT INTO doors VALUES (1, 1), (2, 2), (3, NULL);
+	INSERT INTO badges VALUES (1, 1, 10), (2, 2, 20)`
+
+// changedKeys: the advice also repairs the rows that were set to NULL. It keeps a NULL that somebody has written since.
+func (u *undoer) changedKeys() {
+	tables := []string{"teams", "members", "rooms", "doors", "badges"}
+	want := u.dump("shop", tables...)
+	mistake := u.commit("UPDATE teams SET id = id + 1 WHERE id < 9 ORDER BY id DESC")
+	u.commit("UPDATE rooms SET team = NULL, at = at WHERE id = 9")
+	refusal := u.refused([]string{mistake}, "SET NULL", "shop.rooms", "shop.doors", "shop.badges")
+	u.Log(refusal)
+	u.copyOldTables(refusal)
+	u.execute(u.app, regexp.MustCompile("UPDATE `[^;]*").FindAllString(refusal, -1)...)
+	wrong := difference(u.dump("shop", tables...), want)
+	if len(wrong) != 2 || !strings.Contains(wrong[0], "rooms[9 ") || !strings.Contains(wrong[1], "rooms[9 ") {
+		u.Errorf("only room 9 must differ: %q", wrong)
+	}
+}
+
+// replacedParent: a REPLACE has deleted the children, and a new child keeps the undo from deleting the new parent.
+func (u *undoer) replacedParent() {
+	want := u.dump("shop", shopTables...)
+	mistake := u.commit("REPLACE INTO orders (id, user, price) VALUES (50, 5, 5)")
+	u.commit("INSERT INTO items VALUES (501, 5, 50)")
+	refusal, err := rig.ReadAdvice(u.T, u.refused([]string{mistake})).First().Try(u.kingbus, nil)
+	if err == nil {
+		u.Fatalf("the undo was not refused: %s", refusal)
+	}
+	u.says(refusal, "rows of shop.items")
+	u.copyOldTables(refusal)
+	u.commit("INSERT INTO items SELECT * FROM shop_before.items WHERE ordered = 50", "DELETE FROM items WHERE id = 501")
 	u.undone(want)
 }
 
@@ -262,11 +321,12 @@ func (u *undoer) migrations() {
 	u.execute(u.app, "ALTER TABLE items ADD note INT DEFAULT 3", "SET binlog_format = STATEMENT",
 		"UPDATE items SET note = id", "SET binlog_format = ROW")
 	want := u.dump("shop", shopTables...)
-	first := u.commit("DELETE FROM users WHERE id = 5")
+	first := u.commit("DELETE FROM users WHERE id = 1") // it sets the boss of user 2 to NULL
 	u.execute(u.app, "ALTER TABLE items ADD INDEX (note)")
-	second := u.commit("DELETE FROM users WHERE id = 1")
-	u.refused([]string{first, second, "--restore-cascades"}, "ADD INDEX", "use two commands")
-	u.restore(second)
+	second := u.commit("DELETE FROM users WHERE id IN (2, 5)")
+	u.says(u.restore(first, second), "restoring the backup again", "ADD INDEX")
+	u.undone(want)
+	first = u.commit("DELETE FROM users WHERE id = 5")
 	u.execute(u.app, "ALTER TABLE orders DROP FOREIGN KEY buyer", "ALTER TABLE items ADD extra INT INVISIBLE")
 	rig.ReadAdvice(u.T, u.refused([]string{first}, "has dropped a constraint")).First().Follow(u.kingbus, nil)
 	u.runScript()
@@ -283,6 +343,10 @@ func (u *undoer) inexact() {
 	if strings.Contains(out, "fetching") {
 		u.Errorf("the backup was fetched in vain: %s", out)
 	}
+	u.execute(u.app, "SET binlog_format = STATEMENT")
+	unlogged := u.commit("DELETE FROM orders WHERE id = 99")
+	u.execute(u.app, "SET binlog_format = ROW")
+	u.refused([]string{unlogged}, "statement format", "also copy shop.items")
 	u.execute(u.app, `CREATE TABLE rivals (id INT PRIMARY KEY, a INT,
 		FOREIGN KEY (a) REFERENCES users (id) ON DELETE SET NULL,
 		FOREIGN KEY (a) REFERENCES orders (id) ON DELETE CASCADE)`)

@@ -56,7 +56,10 @@ func TestCascadesWithAPast(t *testing.T) {
 			mistake = u.commit("DELETE FROM p WHERE id = 2")
 			u.execute(u.app, "CREATE TABLE IF NOT EXISTS late (id INT PRIMARY KEY, "+
 				"FOREIGN KEY (id) REFERENCES p (id) ON DELETE CASCADE)", "INSERT INTO late VALUES (3)")
-			u.writesNoScript("use two commands", mistake, u.commit("DELETE FROM p WHERE id = 3"))
+			u.restore(mistake, u.commit("DELETE FROM p WHERE id = 3"))
+			if got := fmt.Sprint(u.dump("past", "p", "c", "late")); got != "[c[2] c[3] late[3] p[2] p[3]]" {
+				t.Errorf("got %s", got)
+			}
 		})
 	}
 }

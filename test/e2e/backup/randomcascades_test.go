@@ -45,11 +45,18 @@ func TestRandomCascades(t *testing.T) {
 			rounds := min(4, 1+total/20)
 			webs := make([]*web, max(3, total/rounds/2))
 			for i := range webs {
-				webs[i] = u.newWeb(i)
+				webs[i] = u.newWeb(i, codeTypes[i%len(codeTypes)])
+			}
+			padded := make([]*web, len(paddedTypes)*(1+total/100))
+			for i := range padded {
+				padded[i] = u.newWeb(len(webs)+i, paddedTypes[i%len(paddedTypes)])
 			}
 			u.create(u.source)
 			for round := range rounds {
 				u.round(webs, round, (total+round)/rounds)
+			}
+			for _, w := range padded {
+				w.exactOrRefused()
 			}
 		})
 	}
@@ -99,10 +106,80 @@ func (u *undoer) round(webs []*web, round, n int) {
 		u.Errorf("the first statements alone have cascaded to %d rows", hidden)
 	}
 	for _, w := range webs {
-		if wrong := difference(w.dump(w.name, w.names()...), w.dump(w.name+"_twin", w.names()...)); len(wrong) > 0 {
-			u.Fatalf("%s has wrong rows: %q\n%s", w.name, wrong, strings.Join(w.log, ";\n"))
-		}
+		w.compare()
 	}
+}
+
+func (w *web) compare() {
+	if wrong := difference(w.dump(w.name, w.names()...), w.dump(w.name+"_twin", w.names()...)); len(wrong) > 0 {
+		w.Fatalf("%s has wrong rows: %q\n%s", w.name, wrong, strings.Join(w.log, ";\n"))
+	}
+}
+
+// exactOrRefused empties the first table of a web with paddedTypes. The undo must be exact, or refuse.
+func (w *web) exactOrRefused() {
+	out, err := w.undo(w.commit("DELETE FROM "+w.name+".t0"), "--restore-cascades", "--out", "undo.sql")
+	w.Logf("%+v: refused: %t", w.codes, err != nil)
+	if err != nil {
+		w.says(out, "would not be exact", "the spaces at their end")
+		return
+	}
+	w.runScript()
+	w.compare()
+}
+
+// codeType has the types of the text keys in a web.
+type codeType struct {
+	parent, child string
+	// noPad chooses a collation in which spaces at the end count. full makes each code as long as its column.
+	noPad, full bool
+	// padded means that all foreign keys use codes, and that none restricts a delete.
+	padded bool
+}
+
+var (
+	// With codeTypes, InnoDB and SQL agree about the children of a row. With paddedTypes, they do not.
+	codeTypes = []codeType{
+		{parent: "CHAR", child: "VARCHAR"},
+		{parent: "VARCHAR", child: "CHAR", noPad: true, full: true},
+		{parent: "CHAR", child: "CHAR", noPad: true},
+		{parent: "VARCHAR", child: "VARCHAR", noPad: true},
+		{parent: "CHAR", child: "VARCHAR", noPad: true, full: true},
+		{parent: "VARCHAR", child: "CHAR"},
+		{parent: "VARCHAR", child: "VARCHAR"},
+	}
+	paddedTypes = []codeType{
+		{parent: "CHAR", child: "VARCHAR", noPad: true, padded: true},
+		{parent: "VARCHAR", child: "CHAR", noPad: true, padded: true},
+	}
+)
+
+// text returns the type of a code, for CHAR or VARCHAR.
+func (w *web) text(kind string) string {
+	collation := "utf8mb4_general_ci"
+	if w.codes.noPad && w.flavour.MariaDB() {
+		collation = "utf8mb4_general_nopad_ci"
+	} else if w.codes.noPad {
+		collation = "utf8mb4_0900_ai_ci"
+	}
+	return kind + "(30) COLLATE " + collation
+}
+
+// code returns the expression for a new code.
+func (w *web) code(unique string) string {
+	if w.codes.full {
+		return "RPAD(" + unique + ", 30, '_')"
+	}
+	return unique
+}
+
+// spell returns an expression by which a child can refer to a code.
+func (w *web) spell(code string) string {
+	code = fmt.Sprintf(w.pick("%s", "%s", "UPPER(%s)"), code)
+	if w.codes.padded || !w.codes.noPad && w.random.IntN(2) == 0 {
+		return "RPAD(" + code + ", 30, ' ')"
+	}
+	return code
 }
 
 // web is a schema with random foreign keys. Its rows are in families, which have their own ranges of IDs, and refer
@@ -110,6 +187,7 @@ func (u *undoer) round(webs []*web, round, n int) {
 type web struct {
 	*undoer
 	name   string
+	codes  codeType
 	tables []webTable
 	hit    []int // the families with a mistake
 	step   int   // makes IDs, codes and times unique
@@ -142,15 +220,15 @@ func (w *web) names() []string {
 
 func (w *web) pick(list ...string) string { return list[w.random.IntN(len(list))] }
 
-func (u *undoer) newWeb(number int) *web {
-	w := &web{undoer: u, name: fmt.Sprint("w", number), tables: make([]webTable, 2+u.random.IntN(4))}
+func (u *undoer) newWeb(number int, codes codeType) *web {
+	w := &web{undoer: u, name: fmt.Sprint("w", number), codes: codes, tables: make([]webTable, 2+u.random.IntN(4))}
 	parents := len(w.tables) - u.random.IntN(2) // the last table may have no key
 	ddl := []string{"CREATE TABLE audit (step INT, id INT)"}
 	for i := range w.tables {
 		t := &w.tables[i]
 		t.name, t.keyless = fmt.Sprint("t", i), i >= parents
 		parts := []string{
-			"id INT NOT NULL", "code VARCHAR(30)", "n INT DEFAULT 0",
+			"id INT NOT NULL", "code " + w.text(codes.parent), "n INT DEFAULT 0",
 			"at TIMESTAMP(3) DEFAULT NOW(3) ON UPDATE NOW(3)", "g INT AS (n + 1) " + w.pick("STORED", "VIRTUAL"),
 		}
 		parts = parts[:3+u.random.IntN(3)]
@@ -195,18 +273,21 @@ func (u *undoer) newWeb(number int) *web {
 func (w *web) newKey(table string, number, parent int) (webKey, []string) {
 	key := webKey{fmt.Sprint("k", number, "_"), fmt.Sprint("t", parent), []string{"id"}}
 	onUpdate := w.pick("CASCADE", "SET NULL")
-	if w.random.IntN(2) == 0 {
+	if w.codes.padded || w.random.IntN(2) == 0 {
 		key.columns, onUpdate = []string{"code", "id"}[:1+w.random.IntN(2)], w.pick("SET NULL", "SET NULL", "RESTRICT")
 	}
 	var parts, own []string
 	for _, c := range key.columns {
 		kind := " INT"
 		if c == "code" {
-			kind = " VARCHAR(30)"
+			kind = " " + w.text(w.codes.child)
 		}
 		own, parts = append(own, key.prefix+c), append(parts, key.prefix+c+kind)
 	}
 	onDelete := w.pick("CASCADE", "CASCADE", "CASCADE", "CASCADE", "SET NULL", "SET NULL", "RESTRICT")
+	if w.codes.padded && onDelete == "RESTRICT" {
+		onDelete = "CASCADE"
+	}
 	constraint := fmt.Sprintf("CONSTRAINT %s_%d FOREIGN KEY (%s) REFERENCES %s (%s) ON DELETE %s ON UPDATE %s",
 		table, number, strings.Join(own, ", "), key.parent, strings.Join(key.columns, ", "), onDelete, onUpdate)
 	return key, append(parts, constraint)
@@ -250,6 +331,9 @@ func (w *web) refer(keys []webKey, family int) (list []string) {
 			continue
 		}
 		for i, value := range parents[w.random.IntN(len(parents))] {
+			if key.columns[i] == "code" {
+				value = w.spell(value)
+			}
 			list = append(list, key.prefix+key.columns[i]+" = "+value)
 		}
 	}
@@ -258,7 +342,7 @@ func (w *web) refer(keys []webKey, family int) (list []string) {
 
 func (w *web) insert(t webTable, family int) string {
 	w.step++
-	own := fmt.Sprintf("id = %d, code = 'c%d'", family*familySize+w.step, w.step)
+	own := fmt.Sprintf("id = %d, code = %s", family*familySize+w.step, w.code(fmt.Sprintf("'c%d'", w.step)))
 	return "INSERT INTO " + t.name + " SET " + strings.Join(append(w.refer(t.keys, family), own), ", ")
 }
 
@@ -273,7 +357,8 @@ func (w *web) cause(family int) string {
 	w.step++
 	t := w.tables[w.random.IntN(len(w.tables))]
 	if w.random.IntN(5) == 0 {
-		return fmt.Sprintf("UPDATE %s SET code = CONCAT(id, '-%d') WHERE %s", t.name, w.step, w.some(family))
+		code := w.code(fmt.Sprintf("CONCAT(id, '-%d')", w.step))
+		return fmt.Sprintf("UPDATE %s SET code = %s WHERE %s", t.name, code, w.some(family))
 	}
 	return "DELETE FROM " + t.name + " WHERE " + w.some(family) + w.pick("", "", " ORDER BY id DESC", " ORDER BY n, id")
 }
@@ -289,7 +374,8 @@ func (w *web) statement(family int) string {
 	case 4:
 		w.step++
 		for _, row := range w.rows(fmt.Sprintf("SELECT id FROM %s.%s WHERE %s", w.name, t.name, w.some(family))) {
-			return fmt.Sprintf("REPLACE INTO %s SET id = %s, code = 'r%d'", t.name, row[0], w.step)
+			code := w.code(fmt.Sprintf("'r%d'", w.step))
+			return fmt.Sprintf("REPLACE INTO %s SET id = %s, code = %s", t.name, row[0], code)
 		}
 	}
 	return w.cause(family)

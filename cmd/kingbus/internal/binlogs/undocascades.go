@@ -99,7 +99,11 @@ func (u *cascadeUndo) undo(ctx context.Context, req undo.Request, w, stderr io.W
 func (u *cascadeUndo) withBackup(req undo.Request, shown *cli.Progress) cascade.Undo {
 	o := u.origin
 	with := cascade.Undo{Source: o.config(), Patience: archiveWait}
-	with.Waiting = func() { fmt.Fprintln(o.p.Stderr, "waiting until the archive has caught up with the source") }
+	with.Note = func(text string) {
+		shown.End()
+		u.backups.endProgress()
+		fmt.Fprintln(o.p.Stderr, cli.Printable(text))
+	}
 	with.Open = func(ctx context.Context) (*backup.Archive, error) {
 		shown.End()
 		return u.backups.open(ctx, o.cmd)

@@ -4,11 +4,13 @@
 // A scratch server gets a backup, and the binlog up to the first transaction that has cascaded. From there on, it
 // gets the rows events of the affected tables one by one. At each change that has cascaded, it does the work of the
 // foreign keys with ordinary statements. Its own binlog then has the rows that the source's binlog lacks.
+// If rows events cannot lead to the next such change, as across DDL, a new scratch server gets there from the backup.
 //
 //	undo.go     runs the undo in the archive, and advises it after a refusal
 //	follow.go   brings the scratch server to a rows event
 //	keys.go     has the foreign keys of that moment
 //	spread.go   deletes and changes the child rows
+//	match.go    refuses children that SQL and InnoDB may match differently
 //	journal.go  reads the binlog of the scratch server
 package cascade
 
@@ -37,6 +39,7 @@ type finder struct {
 	from    *backup.Archive
 	request backup.Request
 	reach   undo.Reach
+	note    func(text string)
 
 	server   *backup.Restored // nil before the first cause
 	conns    []mysqlctl.Conn
@@ -46,12 +49,12 @@ type finder struct {
 }
 
 // newFinder returns a finder for the tables of a survey. It sets the moment and the tables of the request. Call close.
-func newFinder(from *backup.Archive, r backup.Request, reach undo.Reach) *finder {
+func newFinder(from *backup.Archive, r backup.Request, reach undo.Reach, note func(string)) *finder {
 	r.Moment, r.Binlog = restore.Moment{Target: stream.Target{Position: reach.First}}, true
 	if !reach.Unknown {
 		r.Only = reach.Tables
 	}
-	return &finder{from: from, request: r, reach: reach}
+	return &finder{from: from, request: r, reach: reach, note: note}
 }
 
 // close removes the scratch server.
@@ -62,10 +65,12 @@ func (f *finder) close() error {
 	for _, c := range f.conns {
 		_ = c.Close() // the server is killed anyway
 	}
-	if f.server == nil {
+	server := f.server
+	f.server, f.conns, f.follower = nil, nil, nil
+	if server == nil {
 		return nil
 	}
-	return f.server.Close()
+	return server.Close()
 }
 
 // Rows implements undo.Cascades. After an error, only close may be called.
@@ -93,7 +98,15 @@ func (f *finder) rows(ctx context.Context, cause undo.Cause, each func(*scan.Eve
 			return err
 		}
 	}
-	if err := f.follower.advance(ctx, cause); err != nil {
+	err := f.follower.advance(ctx, cause)
+	if o := (*obstacle)(nil); errors.As(err, &o) && f.request.Moment.Position != cause.Transaction {
+		f.note("restoring the backup again for the next cascade, because " + o.what)
+		if err := f.close(); err != nil {
+			return err
+		}
+		return f.rows(ctx, cause, each)
+	}
+	if err != nil {
 		return err
 	}
 	return f.spread(ctx, cause, each)

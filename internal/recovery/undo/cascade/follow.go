@@ -174,18 +174,20 @@ func checkSkipped(all history.List, at stream.Place) error {
 	return nil
 }
 
-// refuse returns the refusal for the present transaction. A full replay can lead up to the first cause, but not from
-// one cause to the next.
+// obstacle is the refusal for a transaction that a follower cannot pass. The replay of a backup can.
+type obstacle struct {
+	error
+	what string
+}
+
+func (o *obstacle) Unwrap() error { return o.error }
+
+// refuse returns the obstacle for the present transaction.
 func (w *follower) refuse(format string, args ...any) error {
 	name := w.tx.Position.String()
 	if !w.tx.GTID.IsZero() {
 		name = w.tx.GTID.String()
 	}
-	next := "use two commands: first undo the transactions after " + name + ", and run that script. Then undo " +
-		"the earlier ones. Otherwise, "
-	if w.tx.Position == w.first.Position {
-		next = ""
-	}
-	return refuse(next+otherWays, "the rows of the cascades would not be exact, because %s %s", name,
-		fmt.Sprintf(format, args...))
+	what := name + " " + fmt.Sprintf(format, args...)
+	return &obstacle{refuse(otherWays, "the rows of the cascades would not be exact, because %s", what), what}
 }

@@ -34,12 +34,18 @@ type node struct {
 func (n *node) String() string { return n.Schema + "." + n.Name }
 func (n *node) sql() string    { return lexer.QuoteName(n.Schema) + "." + lexer.QuoteName(n.Name) }
 
+// column returns the index of a column, or -1.
+func (n *node) column(name string) int {
+	return slices.IndexFunc(n.Columns, func(c schema.Column) bool { return strings.EqualFold(c.Name, name) })
+}
+
 // link is a foreign key.
 type link struct {
 	schema.ForeignKey
 	child *node
-	// referred has the indexes of ParentColumns.
-	referred []int
+	// referred has the indexes of ParentColumns, and referring those of Columns. matches compares each pair.
+	referred, referring []int
+	matches             []match
 }
 
 // rule returns what the key does to the children of a changed parent.
@@ -88,16 +94,18 @@ func (k keys) connect() error {
 	for _, n := range k {
 		for _, key := range n.Children {
 			l := &link{ForeignKey: key, child: k[scan.Name{Schema: key.Schema, Table: key.Table}]}
-			for _, name := range key.ParentColumns {
-				l.referred = append(l.referred,
-					slices.IndexFunc(n.Columns, func(c schema.Column) bool { return strings.EqualFold(c.Name, name) }))
+			if l.child == nil {
+				continue
 			}
-			if slices.Contains(l.referred, -1) {
-				return fmt.Errorf("the foreign key %s names a column that %s lacks", key.Name, n)
+			for i, name := range key.ParentColumns {
+				parent, child := n.column(name), l.child.column(key.Columns[i])
+				if parent < 0 || child < 0 {
+					return fmt.Errorf("the foreign key %s names a column that %s or %s lacks", key.Name, n, l.child)
+				}
+				l.referred, l.referring = append(l.referred, parent), append(l.referring, child)
+				l.matches = append(l.matches, matchOf(&n.Columns[parent], &l.child.Columns[child]))
 			}
-			if l.child != nil {
-				n.children = append(n.children, l)
-			}
+			n.children = append(n.children, l)
 		}
 	}
 	next, seen := len(k), map[*node]bool{}

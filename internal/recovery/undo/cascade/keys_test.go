@@ -78,6 +78,34 @@ func TestPaths(t *testing.T) {
 	}
 }
 
+// TestMatches has what MySQL 8.4 and MariaDB 11.8 do: with the other pairs, a cascade and = can find different rows.
+func TestMatches(t *testing.T) {
+	text := func(kind, collation string) schema.Column {
+		return schema.Column{DataType: kind, Collation: "utf8mb4_" + collation}
+	}
+	plain := func(kind string, scale uint64) schema.Column { return schema.Column{DataType: kind, Scale: scale} }
+	for _, c := range []struct {
+		parent, child schema.Column
+		want          match
+	}{
+		{text("char", "general_ci"), text("varchar", "general_ci"), matchExact},
+		{text("varchar", "0900_ai_ci"), text("varchar", "0900_ai_ci"), matchExact},
+		{text("char", "0900_ai_ci"), text("varchar", "0900_ai_ci"), matchPadded},
+		{text("varchar", "nopad_bin"), text("char", "nopad_bin"), matchPadded},
+		{text("char", "uca1400_nopad_ai_ci"), text("char", "uca1400_nopad_ai_ci"), matchPadded},
+		{plain("binary", 0), plain("varbinary", 0), matchExact},
+		{plain("tinyint", 0), text("enum", "0900_ai_ci"), matchExact},
+		{plain("decimal", 2), plain("decimal", 2), matchExact},
+		{plain("decimal", 2), plain("decimal", 1), matchUnknown},
+		{plain("year", 0), plain("tinyint", 0), matchUnknown},
+		{plain("date", 0), plain("mediumint", 0), matchUnknown},
+	} {
+		if got := matchOf(&c.parent, &c.child); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}
+
 func TestDoubt(t *testing.T) {
 	tables := []scan.Name{{Schema: "shop", Table: "orders"}}
 	for kind, refused := range map[string]bool{"statement": true, "backup": true, "fulltext": false, "zone": false} {

@@ -188,12 +188,14 @@ func (s *spreading) run(ctx context.Context) error {
 func (s *spreading) do(ctx context.Context, t task) error {
 	var action string
 	var parents [][]string
+	var doubts []string
 	size := 0
-	flush := func() (err error) {
-		if len(parents) > 0 {
+	flush := func() error {
+		err := s.checkDoubtful(ctx, t, doubts)
+		if err == nil && len(parents) > 0 {
 			err = s.change(ctx, t, action+" WHERE "+oneOf(t.link.Columns, parents))
 		}
-		parents, size = nil, 0
+		parents, doubts, size = nil, nil, 0
 		return err
 	}
 	err := t.parents.events(func(e *scan.Event) error {
@@ -208,6 +210,9 @@ func (s *spreading) do(ctx context.Context, t task) error {
 				err = flush()
 			}
 			action, parents, size = next, append(parents, values), size+len(strings.Join(values, ""))
+			if condition := t.link.doubtful(&r.Before, layout, values); condition != "" {
+				doubts = append(doubts, condition)
+			}
 		}
 		if err != nil {
 			return err
@@ -250,8 +255,8 @@ func (t task) forRow(r *rows.Reader, layout *rows.Table) (action string, values 
 		return "DELETE FROM " + l.child.sql(), values, nil
 	case l.rule(r.Change) == setNull:
 		return l.child.setNull(l.Columns), values, nil
-	case moves:
-		return "", nil, refuse("run the reverse UPDATE at the source, and leave its transaction out of this command",
+	case moves: // the survey has not refused it, so the foreign key is gone, and no child follows a reverse UPDATE
+		return "", nil, refuse(otherWays,
 			"rows of %s have followed a changed key of %s through the foreign key %s", l.child, t.parents.node, l.Name)
 	}
 	return l.child.setNull(differing), values, nil

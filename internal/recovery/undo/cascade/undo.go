@@ -26,15 +26,17 @@ type Undo struct {
 	Source local.Config
 	// Open opens the archive as it is now.
 	Open func(context.Context) (*backup.Archive, error)
-	// Patience is how long the archive may stay behind without progress. Waiting is called when a wait begins.
+	// Patience is how long the archive may stay behind without progress.
 	Patience time.Duration
-	Waiting  func()
+	// Note tells the operator why the work takes longer.
+	Note func(text string)
 	// Scratch is the request for the scratch server, without a moment and tables.
 	Scratch backup.Request
 }
 
 // Found says what a backup has added to a script.
 type Found struct {
+	// Backup is the newest one, if several were needed.
 	Backup string `json:"backup"`
 	// Rows counts the row changes that the binlog lacks. The plan's tables include those that the script undoes.
 	Rows uint64 `json:"rows"`
@@ -64,7 +66,7 @@ func (u Undo) Run(ctx context.Context, req undo.Request, emit func(undo.Line) er
 		if len(reach.Tables) == 0 {
 			return undoer.Run(ctx, req, emit)
 		}
-		f := newFinder(from, u.Scratch, reach)
+		f := newFinder(from, u.Scratch, reach, u.Note)
 		err := undoer.WithCascades(f, reach).Run(ctx, req, emit)
 		if f.server != nil {
 			found = &Found{f.server.Plan.Backup, f.found}
@@ -84,7 +86,7 @@ func (u Undo) inArchive(ctx context.Context, do func(*backup.Archive, *undo.Undo
 	open := func(ctx context.Context) (*backup.Archive, error) {
 		a, err := u.Open(ctx)
 		if err == nil && !told && a.Covers(source) != nil {
-			u.Waiting()
+			u.Note("waiting until the archive has caught up with the source")
 			told = true
 		}
 		return a, err
