@@ -131,6 +131,35 @@ func TestFailedHandOver(t *testing.T) {
 	}
 }
 
+// TestSecondSwitchoverFails: there is no third one. A failed switchover reopens the source, so the handover must close
+// it afterwards.
+func TestSecondSwitchoverFails(t *testing.T) {
+	runBubble(t, "promote", func(t *testing.T) {
+		s := newStopScene(t)
+		hostOf(s.r).link = func() fleet.Link { return fleet.Link{Followed: true} }
+		s.two.refuse = func(sql string) *wire.Error {
+			if strings.HasPrefix(sql, "STOP REPLICA") {
+				return wire.Errorf(erLockWaitTimeout, "busy")
+			}
+			return nil
+		}
+		lead, switches := s.leader, map[uint64]bool{}
+		s.leader = func() error {
+			if sw := s.r.fleet.Now().Last(); sw != nil {
+				switches[sw.ID] = true
+			}
+			return lead()
+		}
+		got := s.stop("db1")
+		if !got.CutOff || !got.SessionsEnded || got.To != "" || len(switches) != 2 {
+			t.Errorf("got %+v after %d switchovers", got, len(switches))
+		}
+		if !s.one.readOnly || !s.one.semiSync || !s.two.readOnly {
+			t.Errorf("db1 has %+v, and db2 %+v", s.one.settings, s.two.settings)
+		}
+	})
+}
+
 // TestAnnouncedStop: no switch promotes the server, until it restarts or has kept running.
 func TestAnnouncedStop(t *testing.T) {
 	for name, end := range map[string]func(*fake){
