@@ -268,7 +268,7 @@ func (p *shop) play() {
 	p.work("before the script", p.IntN(10), chooseNone)
 	r = p.runScript(c, script, undone)
 	switch {
-	case strings.Contains(r.output, "COMMITTED:"):
+	case strings.Contains(r.output, committedLine):
 		p.counts["undos that were committed"]++
 	case skips:
 		names(p.T, r, "all were changed later")
@@ -277,6 +277,9 @@ func (p *shop) play() {
 		p.counts["undos that the script has refused"]++
 	}
 }
+
+// committedLine begins the last line of a script that has succeeded.
+const committedLine = "\nCOMMITTED: "
 
 // leaveAdvice matches the option that a script prints if it would undo a row only in part.
 var leaveAdvice = regexp.MustCompile(`run the script again with (--init-command=)"(.*)"`)
@@ -287,7 +290,7 @@ func (p *shop) runScript(c client, script string, undone shopRows) result {
 	for {
 		r := p.run(p.T, c, script)
 		output += r.output
-		committed := strings.Contains(r.output, "COMMITTED:")
+		committed := strings.Contains(r.output, committedLine)
 		final := p.read()
 		if strings.Contains(r.output, "NOTHING IS CHANGED") && !maps.Equal(final, p.now) {
 			p.Fatalf("the script has changed rows, but ended with %v", r)
