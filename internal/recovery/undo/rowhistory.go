@@ -3,6 +3,7 @@ package undo
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -29,7 +30,8 @@ type histories struct {
 // with the same key count as changes of one row.
 type rowHistory struct {
 	// joined leads to the entry that stands for the whole row. It is nil in that entry.
-	joined *rowHistory
+	joined  *rowHistory
+	similar token
 	// newest is the number of the key's newest change, as later.done counts. It also serves as the number of the row.
 	// record is record.number of that change.
 	newest, record uint64
@@ -50,7 +52,7 @@ func (j *job) findHistories(ctx context.Context, repeated filter) error {
 	h, d := &j.histories, j.newDecoder()
 	h.rows, h.spans = map[token]*rowHistory{}, map[token]span{}
 	var done uint64
-	return j.records(ctx, func(r record) error {
+	err := j.records(ctx, func(r record) error {
 		var changes []*change
 		d.eachChosen(r, func(c *change) { changes = append(changes, c) })
 		for _, c := range slices.Backward(changes) {
@@ -67,6 +69,10 @@ func (j *job) findHistories(ctx context.Context, repeated filter) error {
 		}
 		return j.memory.reserve(1, h.entries())
 	})
+	// In a large mistake, the filter always has some keys with only one change. They would cost the judge a pass.
+	maps.DeleteFunc(h.rows, func(_ token, r *rowHistory) bool { return h.spans[r.similar].changes == 1 })
+	maps.DeleteFunc(h.spans, func(_ token, s span) bool { return s.changes == 1 })
+	return err
 }
 
 // add adds the next older change. fresh is the entry for a key that is new.
@@ -84,6 +90,7 @@ func (h *histories) add(c *change, repeated filter, fresh rowHistory) {
 		switch {
 		case own == nil:
 			entry := fresh
+			entry.similar = key.similar
 			own, h.rows[key.token] = &entry, &entry
 		case own.compared == nil || !c.byColumn():
 			own.compared = compared
@@ -144,7 +151,7 @@ func (h *histories) forgetColumns(c *change) {
 }
 
 // guards reports whether the script checks that it undoes no row in part.
-func (h *histories) guards() bool { return h.spans != nil }
+func (h *histories) guards() bool { return len(h.spans) > 0 }
 
 // splitRows is for a script that cannot keep the changes of each row together. It refuses if they include later ones,
 // whose undo alone would bring the mistake back. instead is a further way on, or "".

@@ -30,7 +30,7 @@ func (j *job) newSurvey(ctx context.Context) (survey, error) {
 		for _, key := range keys {
 			if seen.has(key.similar) {
 				s.repeated.add(key.similar)
-				repeats = true
+				repeats = repeats || c.shape.written
 			}
 		}
 		for _, key := range keys {

@@ -74,6 +74,7 @@ func (s *site) testHalfRows(t *testing.T) {
 		e.refused(e.T, c.args(mistake, undo.IncludeLater, "--batch=2"), "give --skip-changed instead of --batch")
 		names(e.T, e.kingbus(0, append([]string{"undo", "--batch=2"}, gtids(append(mistake, later...))...)...),
 			"warning: the changes of some rows are too far apart")
+		e.script(e.T, c.args(mistake, both...)...)
 	})
 	s.example(t, "a parent that is not restored", orders+items(""), func(e *example) {
 		mistake := e.write("DELETE FROM items; DELETE FROM orders")
