@@ -531,8 +531,10 @@ func (w *world) operate(ctx context.Context) {
 	lost, short := !source.up, source.short()
 	w.mu.Unlock()
 	if lost || short {
-		want := roster.Switch{Failover: true, Force: short, Seconds: 60}
-		_, _ = leader.runner.fleet.Store.Begin(limit, want, leader.clock())
+		defer func() { // last, because no server rejoins during a switch
+			want := roster.Switch{Failover: true, Force: short, Seconds: 60}
+			_, _ = leader.runner.fleet.Store.Begin(limit, want, leader.clock())
+		}()
 	}
 	if lost || short && (sw == nil || sw.Step != roster.StepFailed) { // otherwise, no replica may be ready
 		return
