@@ -186,7 +186,7 @@ func (c *creation) read(ctx context.Context) (err error) {
 	m := &c.manifest
 	m.GTIDs, m.History, m.Position, m.Committed = fit.Executed, fit.History, fit.Position, cmp.Or(fit.Time, copied)
 	if m.Doubt != "" {
-		c.Warn(backups.DoubtText(m.Doubt))
+		c.Warn("the backup " + backups.DoubtText(m.Doubt))
 	}
 	m.Next = fit.Next.UTC()
 	if err := s.On(ctx, func(conn mysqlctl.Conn) error { return c.describe(ctx, s, conn) }); err != nil {

@@ -86,7 +86,7 @@ func writeBackups(out io.Writer, l inspect.BackupList) error {
 			fmt.Fprintf(w, "%s: %s\n", b.ID, cli.Printable(b.Limit))
 		}
 		for _, doubt := range b.Doubts {
-			fmt.Fprintf(w, "%s: %s\n", b.ID, cli.Printable(doubt))
+			fmt.Fprintln(w, cli.Printable(doubt))
 		}
 	}
 	cli.PrintProof(func(_, format string, args ...any) { fmt.Fprintf(w, format+"\n", args...) }, &l.Summary)

@@ -207,20 +207,19 @@ func (b Backup) Doubted() bool { return b.Drift != nil || b.Foreign() }
 // Doubts returns why a backup may have wrong rows because of its server. It needs Binlog.Mark.
 func (b Backup) Doubts() (texts []string) {
 	if b.Doubt != "" {
-		texts = append(texts, DoubtText(b.Doubt))
+		texts = append(texts, "backup "+b.ID+" "+DoubtText(b.Doubt))
 	}
 	if d := b.Drift; d != nil {
-		texts = append(texts, fmt.Sprintf("the backup may have wrong rows, because the test of %s UTC found different "+
+		texts = append(texts, fmt.Sprintf("backup %s may have wrong rows, because the test of %s UTC found different "+
 			"rows in a backup of the same server, %s. It compared them with backup %s",
-			d.Found.UTC().Format(time.DateTime), d.Server, d.Against))
+			b.ID, d.Found.UTC().Format(time.DateTime), d.Server, d.Against))
 	}
 	return texts
 }
 
-// DoubtText describes Manifest.Doubt.
+// DoubtText describes Manifest.Doubt, as the end of a sentence about the backup.
 func DoubtText(doubt string) string {
-	return fmt.Sprintf("the backup may lack rows or have wrong ones, because of the server that was copied: %.600s",
-		doubt)
+	return fmt.Sprintf("may lack rows or have wrong ones, because of the server that was copied: %.600s", doubt)
 }
 
 // Drifted is an open Drift in a Summary.
