@@ -52,10 +52,10 @@ func (e *example) selectsAsSQL(table, condition string) {
 	}
 }
 
-const escapes = `CREATE TABLE texts (id INT PRIMARY KEY, v VARCHAR(20), b VARBINARY(20) AS (v) STORED);
+const escapes = `CREATE TABLE texts (id INT PRIMARY KEY, v VARCHAR(20), b VARBINARY(20));
 	INSERT INTO texts (id, v) VALUES (1, 'App\\Models'), (2, 'AppModels'), (3, 'a\nb'), (4, '5%'), (5, '5\\x'),
 		(6, 'it''s "a"'), (7, 'a\\'), (8, 'a_\t\0\Z');
-	CREATE TABLE twin SELECT * FROM texts; DELETE FROM texts`
+	UPDATE texts SET b = v; CREATE TABLE twin SELECT * FROM texts; DELETE FROM texts`
 
 // testConditions: a condition selects the rows that the server selects.
 func (s *site) testConditions(t *testing.T) {

@@ -82,7 +82,7 @@ func (l *link) doubtful(parent *rows.Image, layout *rows.Table, values []string)
 			most := fmt.Sprintf(padded, value)
 			equalPadded := fmt.Sprintf(padded, name) + " = " + most
 			// The range lets the server use the index.
-			possible = append(possible, name+" BETWEEN "+least+" AND "+most, "("+equal+" OR "+equalPadded+")")
+			possible = append(possible, "("+equal+" OR "+name+" BETWEEN "+least+" AND "+most+" AND "+equalPadded+")")
 			certain = append(certain, equal, equalPadded)
 			if length, fixed := strings.CutPrefix(column.Type, "char"); fixed && p.Type != rows.TypeString {
 				certain = append(certain, "CHAR_LENGTH("+name+") = "+length) // a VARCHAR misses a CHAR with padding
