@@ -159,7 +159,7 @@ func TestPatience(t *testing.T) {
 		"COMMIT":                  {[]string{"BEGIN", longInsert, "COMMIT"}, 0, tidyTime},
 		"an old COMMIT":           {[]string{manual, longInsert, "COMMIT"}, time.Second, 0},
 		"autocommit is off":       {[]string{manual, longInsert, "ROLLBACK"}, 0, restoreTime},
-		"another clean-up first":  {[]string{manual, "COMMIT", "ROLLBACK", "SET tx_read_only=OFF, a=1"}, 0, restoreTime},
+		"another clean-up first":  {[]string{manual, "COMMIT", "ROLLBACK", "USE the_shop"}, 0, restoreTime},
 		"autocommit is restored":  {[]string{manual, longInsert, "COMMIT", autocommit}, 0, tidyTime},
 		"the next transaction":    {[]string{manual, "COMMIT", autocommit, manual}, 0, grace},
 		"autocommit stays off":    {[]string{manual, longInsert, "COMMIT", longInsert, "COMMIT"}, 0, tidyTime},
@@ -249,25 +249,33 @@ func TestProgressReports(t *testing.T) {
 	}
 	login := sslRequest()
 	login[packetHeader+28] = 1
+	const copying, keys, applied = "copy to tmp table", "Enabling keys", "After apply log event"
 	for _, overhead := range []int{0, overhead13} {
-		k := &talk{}
-		k.noteLogin(login, overhead)
-		k.exchange(k.wrap(query(longInsert)), nil)
-		for _, stage := range []string{"copy to tmp table", "Enabling keys"} {
-			k.response(k.wrap(report(stage)), k.now)
-			if k.patience() != PauseTime {
-				t.Errorf("overhead %d: sealed after the report %q", overhead, stage)
+		// A small table has no report for its copy, and the others arrive together.
+		for _, pieces := range [][][]string{{{copying}, {keys}, {applied}}, {{keys, keys, applied}}} {
+			k := &talk{}
+			k.noteLogin(login, overhead)
+			k.exchange(k.wrap(query(longInsert)), nil)
+			for _, stages := range pieces {
+				var piece []byte
+				for _, stage := range stages {
+					piece = append(piece, k.wrap(report(stage))...)
+				}
+				k.response(piece, k.now)
+				if k.patience() != PauseTime {
+					t.Errorf("overhead %d: sealed after the reports %q", overhead, stages)
+				}
 			}
-		}
-		k.response(k.wrap(packet(okPacket, 50)), k.now)
-		if k.patience() != 0 {
-			t.Errorf("overhead %d: not sealed after the response", overhead)
+			k.response(k.wrap(packet(okPacket, 51)), k.now)
+			if k.patience() != 0 {
+				t.Errorf("overhead %d: not sealed after the response", overhead)
+			}
 		}
 	}
 	k := &talk{}
 	k.noteLogin(login, overhead13)
 	for range 2 {
-		k.exchange(k.wrap(query(longInsert)), k.wrap(packet(1, firstReport)))
+		k.exchange(k.wrap(query(longInsert)), k.wrap(report(keys)))
 	}
 	if k.patience() != 0 {
 		t.Error("a connection whose results have the length of a report delays the drain")

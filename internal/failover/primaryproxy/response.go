@@ -17,15 +17,20 @@ type reply struct {
 	inside, outside bool
 }
 
-const (
-	// longestOK is the longest payload of an OK that reports a changed setting. The result of SELECT 1 is longer.
-	longestOK = 40
-	// firstReport is the payload of the report with which an ALTER TABLE begins its copy. Later ones name other stages.
-	reportHead, firstReport = 10, reportHead + len("copy to tmp table")
-)
+// longestOK is the longest payload of an OK that reports a changed setting. The result of SELECT 1 is longer.
+const longestOK = 40
 
 // progressReport is how the payload of a progress report begins: as an error with the code 65535.
 var progressReport = []byte{errorPacket, 0xff, 0xff}
+
+// mayBeReport judges a payload by its length. An ALTER TABLE begins its reports with one of two stages, depending on
+// the size of the table. Its response is longer than any report.
+func mayBeReport(payload int, followsReport bool) bool {
+	const head = 10
+	stage := payload - head
+	return stage == len("copy to tmp table") || stage == len("Enabling keys") ||
+		followsReport && stage >= 0 && payload <= longestOK
+}
 
 // replyOf judges a piece of a response. reporting means that the piece before it may have been a progress report.
 func (f *framing) replyOf(piece []byte, reporting bool) (r reply) {
@@ -35,13 +40,11 @@ func (f *framing) replyOf(piece []byte, reporting bool) (r reply) {
 		if size, rest, whole = f.next(last); !whole {
 			return r
 		}
+		reporting = f.progress && mayBeReport(size-f.headers(), reporting)
 	}
-	alone, payload := len(last) == len(piece), size-f.headers()
+	alone := len(last) == len(piece)
 	if f.opaque() {
-		r.ok = alone && payload <= longestOK
-		r.mayBeReport = f.progress &&
-			(payload == firstReport || reporting && payload >= reportHead && payload <= longestOK)
-		return r
+		return reply{ok: alone && size-f.headers() <= longestOK, mayBeReport: reporting}
 	}
 	status, ok := statusOf(last)
 	if ok && !alone { // a row can look like an OK
