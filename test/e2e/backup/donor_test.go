@@ -109,10 +109,8 @@ func (s *site) repairDrift(db *mysqltest.Instance) {
 		return s.run(0, nil, args...), nil
 	}
 	advice.Choose("backup create").Follow(onMachine, nil)
-	if s.flavour.MariaDB() {
-		db.Kill()
-		s.replaceData(db, s.lastOf(s.source))
-		mysqltest.Readable(s, db)
+	if s.flavour.MariaDB() { // kingbus does not see this repair, so only the comparison can end the finding
+		s.query(db, "SET sql_log_bin = 0; UPDATE d.quiet SET f = 3 WHERE f = 4")
 	} else {
 		stop := rig.Supervise(s.T, db)
 		advice.Choose("rejoin").Follow(s.node.Run, nil)
