@@ -56,9 +56,6 @@ const AwaitedSource = 11
 // Drain is the data format from which a switchover has the step "drain". An older leader would repeat it for ever.
 const Drain = 10
 
-// LongWrite is the data format from which a failed switchover records that a long write was the cause.
-const LongWrite = 11
-
 // CopyFiles is the data format from which each record of a rebuild has the server's number of binlog files.
 const CopyFiles = 10
 
@@ -116,7 +113,7 @@ func settings() []Record {
 		{Setting, "fence/", 3, nil, "`true` for a managed server that must become read-only once it answers"},
 		{
 			Setting, "switch", 3,
-			map[string]uint16{"lock_out": 5, "older": 5, "awaits_copy": SourceSyncs, "long_write": LongWrite},
+			map[string]uint16{"lock_out": 5, "older": 5, "awaits_copy": SourceSyncs},
 			"the current or last switchover or failover",
 		},
 		{Setting, "events", 5, nil, "whether each scheduled event of the source is enabled, by name"},

@@ -20,7 +20,6 @@ func Waiting(format uint16) (out []string) {
 	}{
 		{8, "all that docs/limits/upgrade.md lists for older nodes"},
 		{Drain, "the wait of a switchover for the running statements of applications"},
-		{LongWrite, "the record that a long write has prevented a switchover, which a handover needs to try again"},
 		{Stopping, "the handover before a planned stop of the source"},
 		{AwaitedSource, "the wait for a stopped source if applications cannot log in to its replica"},
 		{RelaxedSyncs, "distrust of a server that has crashed with relaxed syncs"},

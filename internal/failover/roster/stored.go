@@ -31,7 +31,6 @@ type storedSwitch struct {
 	Took      []storedStep `json:"took,omitempty"`
 
 	AwaitsCopy bool `json:"awaits_copy,omitempty"`
-	LongWrite  bool `json:"long_write,omitempty"`
 }
 
 type storedStep struct {
@@ -44,7 +43,7 @@ func EncodeSwitch(s Switch) json.RawMessage {
 	out := storedSwitch{
 		ID: s.ID, Failover: s.Failover, Automatic: s.Automatic, Promoted: s.Promoted, LockOut: s.LockOut,
 		Older: s.Older, To: s.To, From: s.From, Step: s.Step, Executed: s.Executed, SemiSync: s.SemiSync,
-		Started: s.Started, Seconds: s.Seconds, Error: s.Error, AwaitsCopy: s.AwaitsCopy, LongWrite: s.LongWrite,
+		Started: s.Started, Seconds: s.Seconds, Error: s.Error, AwaitsCopy: s.AwaitsCopy,
 	}
 	for _, took := range s.Took {
 		out.Took = append(out.Took, storedStep(took))
@@ -60,7 +59,7 @@ func decodeSwitch(value json.RawMessage) (Switch, error) {
 	out := Switch{
 		ID: s.ID, Failover: s.Failover, Automatic: s.Automatic, Promoted: s.Promoted, LockOut: s.LockOut,
 		Older: s.Older, To: s.To, From: s.From, Step: s.Step, Executed: s.Executed, SemiSync: s.SemiSync,
-		Started: s.Started, Seconds: s.Seconds, Error: s.Error, AwaitsCopy: s.AwaitsCopy, LongWrite: s.LongWrite,
+		Started: s.Started, Seconds: s.Seconds, Error: s.Error, AwaitsCopy: s.AwaitsCopy,
 	}
 	for _, took := range s.Took {
 		out.Took = append(out.Took, StepTime(took))

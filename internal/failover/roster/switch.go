@@ -79,8 +79,6 @@ type Switch struct {
 	Error string `json:"error,omitempty"`
 	// AwaitsCopy means that Error only says that the old source needs a copy, which the leader makes.
 	AwaitsCopy bool `json:"awaits_copy,omitempty"`
-	// LongWrite means that a running write at the source has refused or cancelled the switchover.
-	LongWrite bool `json:"long_write,omitempty"`
 	// Took lists the finished steps and their times.
 	Took []StepTime `json:"took,omitempty"`
 	// Warnings are what may not work after the switchover. Only the response to its request has

@@ -164,7 +164,7 @@ func (w *world) refusedByWrite(ctx context.Context, source *machine) {
 		n.port.running.Store(new(verb + oldWrite))
 		pauses := n.port.pauses.Load()
 		sw := w.finish(ctx, roster.Switch{To: to.Name, Seconds: 60})
-		w.expect(sw.Step == roster.StepFailed && sw.LongWrite && n.port.pauses.Load() == pauses, "%s: %+v", verb, sw)
+		w.expect(sw.Step == roster.StepFailed && n.port.pauses.Load() == pauses, "%s: %+v", verb, sw)
 		w.expect(strings.Contains(sw.Error, "--force") == (verb == "COMMIT"), "%s: %s", verb, sw.Error)
 	}
 }

@@ -132,12 +132,12 @@ func (r *Runner) lead(ctx context.Context) error {
 		} else {
 			log.Info("a step of the switch is done", "took", took.Round(time.Millisecond))
 		}
-		sw.LongWrite = sw.LongWrite || errors.As(err, new(mysqlctl.LongWrite))
 		next := sw.Next(err, took)
 		if next.Step == roster.StepDone || next.Step == roster.StepUndo && !sw.Failover {
 			r.cfg.Attempt.End()
 		}
-		if next.Step == roster.StepFailed && !sw.OnlyLate && !sw.LongWrite && sw.Step != roster.StepDrain {
+		byClients := sw.Step == roster.StepDrain || errors.As(err, new(mysqlctl.LongWrite))
+		if next.Step == roster.StepFailed && !sw.OnlyLate && !byClients {
 			r.failed[sw.To] = time.Now()
 		}
 		if next.Step == sw.Step { // this step is repeated until it succeeds
