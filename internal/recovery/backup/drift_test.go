@@ -59,3 +59,21 @@ func TestStartAfterDrift(t *testing.T) {
 		}
 	}
 }
+
+// TestStagingIsTestedLast: f is the backup of a foreign server. The others are untested (r), passed (P) or failed (F).
+func TestStagingIsTestedLast(t *testing.T) {
+	results := map[rune][]backups.Result{'P': {{}}, 'F': {{Failure: "tables differ"}}}
+	for servers, want := range map[string]int{"": -1, "rr": 1, "PP": 1, "Pfrf": 2, "Fff": 0, "rPf": 2, "ff": 1} {
+		var all []backups.Backup
+		for _, letter := range servers {
+			b := backups.Backup{Tests: results[letter]}
+			if letter == 'f' {
+				b.Server.Role = backups.RoleForeign
+			}
+			all = append(all, b)
+		}
+		if got := toTest(all); got != want {
+			t.Errorf("%s: got %d, want %d", servers, got, want)
+		}
+	}
+}

@@ -58,7 +58,7 @@ type Difference struct {
 
 // Test restores an earlier backup up to the newest one, and compares all tables. Without such a backup, it
 // restores the newest one to the end of its history, unless that replay is known to stop. It does not use
-// Request.Moment. Request.Backup names another backup than the newest.
+// Request.Moment. Request.Backup names another backup than that of toTest.
 // The comparison leaves out the tables that ignore matches: see ParseIgnored.
 // The replay begins where the last completed test has ended, or at Request.Since. While the rows of the backup's
 // server are known to differ, it begins at a sound backup instead.
@@ -73,7 +73,7 @@ func (a *Archive) Test(ctx context.Context, r Request, ignore string) (t Tested,
 	if err != nil {
 		return t, err
 	}
-	i := len(all.Backups) - 1
+	i := toTest(all.Backups)
 	if r.Backup != "" {
 		i = slices.IndexFunc(all.Backups, func(b backups.Backup) bool { return b.ID == r.Backup })
 	}

@@ -19,6 +19,21 @@ func stopsIn(state archive.State) backups.Binlog {
 	}
 }
 
+// toTest returns the index of the newest backup, or -1. Those of foreign servers wait until the newest other one has
+// passed. Otherwise, a staging server whose job ends a little later would get each night's test.
+func toTest(all []backups.Backup) int {
+	for i, b := range slices.Backward(all) {
+		if b.Foreign() {
+			continue
+		}
+		if len(b.Tests) == 0 || !b.Tests[len(b.Tests)-1].Passed() {
+			return i
+		}
+		break
+	}
+	return len(all) - 1
+}
+
 // starts returns the backups from which a test can reach all[i], the best one last. If it rules out all earlier
 // backups, it sets t.Alone. since is the operator's choice, or "".
 func (a *Archive) starts(all []backups.Backup, i int, since string, t *Tested) ([]backups.Backup, error) {

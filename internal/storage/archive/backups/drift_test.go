@@ -144,3 +144,25 @@ func TestLastGoodStays(t *testing.T) {
 		}
 	}
 }
+
+// TestStagingHidesNoTest: a copy of the nightly job also tests the backups of the staging server.
+func TestStagingHidesNoTest(t *testing.T) {
+	for _, tc := range []struct {
+		servers, steps   string
+		failed, untested bool
+	}{
+		{"ssff", "2-4 6=8", true, true},
+		{"ssff", "6=8", false, true},
+		{"ffff", "6=8", false, false},
+		{"ffff", "2=4 6-8", true, true},
+	} {
+		w := newWeek()
+		w.copyFrom(tc.servers)
+		for i, step := range strings.Fields(tc.steps) {
+			w.step(i, step)
+		}
+		if s := w.Judge(w.Binlog).Summary(day(9)); s.Failed() != tc.failed || s.Untested != tc.untested {
+			t.Errorf("%+v: failed is %v, and untested %v", tc, s.Failed(), s.Untested)
+		}
+	}
+}

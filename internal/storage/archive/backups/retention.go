@@ -180,13 +180,22 @@ func (v Inventory) keepBackups(plan Plan, window, storeNow time.Time) {
 	newest(LastProven, func(b Judged) bool { return restored[b.ID] && !b.Doubted() })
 	newest(LastProven, func(b Judged) bool { return compared[b.ID] && !b.Doubted() })
 	newest(ReachesPresent, func(b Judged) bool { return b.Range.Present() })
-	if all := v.tests(); len(all) > 0 && !all[len(all)-1].Passed() {
+	if all := v.ownTests(); len(all) > 0 && !all[len(all)-1].Passed() {
 		plan.keep(all[len(all)-1].Backup, LastFailed)
 	}
 }
 
 // tests returns the results of all backups, oldest first.
 func (v Inventory) tests() []Result { return testsOf(v.listed(), v.Damaged...) }
+
+// ownTests is tests without those of foreign backups, unless there are no other backups. The job of a staging server
+// must not hide that our test has failed or stopped.
+func (v Inventory) ownTests() []Result {
+	if own := slices.DeleteFunc(v.listed(), Backup.Foreign); len(own) > 0 {
+		return testsOf(own, v.Damaged...)
+	}
+	return v.tests()
+}
 
 func testsOf(listed []Backup, damaged ...Damage) (all []Result) {
 	for _, b := range listed {

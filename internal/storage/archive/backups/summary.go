@@ -67,7 +67,7 @@ func (v Inventory) Summary(now time.Time) Summary {
 	if s.Count == 0 && now.Sub(v.Gone) <= overdue {
 		s.Gone = v.Gone
 	}
-	for _, r := range v.tests() {
+	for _, r := range v.ownTests() {
 		if r.Passed() && r.Restored == r.Backup && v.outdated(r.Backup) {
 			continue
 		}
