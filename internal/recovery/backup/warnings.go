@@ -14,6 +14,9 @@ import (
 func failedTest(all []backups.Backup, id string) []string {
 	var last backups.Result
 	for _, b := range all {
+		if b.Foreign() && b.ID != id { // the rows of a staging server say nothing about ours
+			continue
+		}
 		for _, r := range b.Tests {
 			between := !r.Passed() && r.Restored != "" && r.Restored < id && id < r.Backup
 			if (r.Backup == id || r.Restored == id || between) && r.Ended.After(last.Ended) {
