@@ -115,14 +115,18 @@ func drifted(d backups.Drifted, source string) health.Finding {
 	}
 	f.Next += "First run `kingbus backup create --from " + input.Shell(cmp.Or(source, "SOURCE")) +
 		"`. If the rows of " + who + " are wrong, replace its data"
+	maria, identity := strings.HasPrefix(d.UUID, instance.MariaUUID("")), "server_uuid"
+	if maria {
+		identity = "server_id"
+	}
 	switch {
 	case d.Managed == "":
-	case strings.HasPrefix(d.UUID, instance.MariaUUID("")):
+	case maria:
 		f.Next += " as in docs/errant-transactions.md"
 	default:
 		f.Next += " with `kingbus server rejoin " + input.Shell(name) + " --rebuild --force-copy`"
 	}
 	f.Next += ". Then " + again + " and `kingbus backup test` compare it with the source. If the difference is " +
-		"intended, run " + accept + " instead"
+		"intended, or if that server is gone or has a new " + identity + ", run " + accept + " instead"
 	return f
 }
