@@ -37,6 +37,8 @@ type dialogue struct {
 	guesses   int           // how often that has happened since the last COMMIT
 	restores  bool          // the driver has set autocommit, and has not yet failed to do so after a COMMIT
 	cleanUps  int           // how many more requests may pass as a clean-up
+	repeats   int           // how many requests like COMMIT have passed as one, each with a clean-up of its own
+	doubtful  bool          // the last request like COMMIT got more than a bare OK, so it may have been a read
 	reporting bool          // the last piece may have been a progress report
 }
 
@@ -53,8 +55,9 @@ const (
 const (
 	// restoreTime is how long a drain waits for a SET autocommit that it expects, and tidyTime for other clean-ups.
 	restoreTime, tidyTime = 500 * time.Millisecond, 20 * time.Millisecond
-	// maxCleanUps is enough to restore read-only, autocommit, the isolation level and the database.
-	maxCleanUps = 4
+	// maxCleanUps is enough to restore read-only, autocommit, the isolation level and the database. The pool of
+	// Connector/Python needs the most: a ping, a reset, SET NAMES, SET autocommit and another ping.
+	maxCleanUps = 5
 	// maxGuesses allows for the statements that drivers send after a login.
 	maxGuesses = 5
 	// A guessed transaction or progress report counts if it is at most so old when the drain begins.
@@ -105,7 +108,7 @@ func (d *dialogue) response(piece []byte, now time.Duration) {
 	case r.inside:
 		d.stage, d.restores = begun, d.restores && d.stage != finished
 	case d.stage == begun && r.outside: // whatever the length of the request
-		d.stage, d.cleanUps = finished, maxCleanUps
+		d.stage, d.cleanUps, d.repeats = finished, maxCleanUps, 0
 	case d.stage != begun && d.asked != none:
 		d.advance(r.ok, now)
 	}
@@ -120,17 +123,22 @@ func (d *dialogue) advance(ok bool, now time.Duration) {
 	if !ok && k != ordinary && (k != ends || !d.opaque()) { // the OK of a COMMIT is long if it has the GTID
 		k = short
 	}
+	if k == ends {
+		d.doubtful = !ok
+	}
 	if d.cleansUp(k) {
 		d.cleanUps--
 		if k == toggles {
 			d.stage = tidying
+		} else if k == ends { // it can be the real end of the transaction
+			d.cleanUps, d.repeats = maxCleanUps, d.repeats+1
 		}
 		return
 	}
-	d.restores = d.restores && d.stage != finished
+	d.restores = d.restores && (d.stage != finished || d.doubtful)
 	switch {
 	case k == ends:
-		d.stage, d.cleanUps, d.guesses = finished, maxCleanUps, 0
+		d.stage, d.cleanUps, d.repeats, d.guesses = finished, maxCleanUps, 0, 0
 	case (k == begins || k == toggles) && d.opaque():
 		d.stage, d.assumedAt, d.guesses = assumed, now, min(d.guesses, maxGuesses)+1
 	case d.stage != assumed:
@@ -144,28 +152,38 @@ func (d *dialogue) cleansUp(k kind) bool {
 	case d.cleanUps == 0:
 		return false
 	case d.stage == finished: // some pools follow each COMMIT with a ROLLBACK
-		return k != ordinary && k != begins
+		return k != ordinary && k != begins && (k != ends || d.repeats < maxCleanUps)
 	}
 	return d.stage == tidying && (k == short || k == none)
 }
 
 // dueBefore reports whether the connection should be sealed, so that a request which has arrived does not pass.
 func (d *dialogue) dueBefore(k kind, m moment) bool {
+	if k == bare { // a late ping is a pool's check before the next use, and so the best place for a cut
+		return (!d.cleansUp(k) || m.now-d.silent >= d.cleanUpTime(m)) && d.due(m)
+	}
 	return (!d.cleansUp(k) || m.passed >= m.last) && d.due(m)
+}
+
+// cleanUpTime returns for how long a silence a clean-up may still come.
+func (d *dialogue) cleanUpTime(m moment) time.Duration {
+	switch {
+	case m.passed >= m.last || !d.cleansUp(short):
+		return 0
+	case d.cleansUp(toggles) && d.restores:
+		return restoreTime
+	}
+	return tidyTime
 }
 
 // dueInSilence reports whether the connection should be sealed without waiting for its next request.
 func (d *dialogue) dueInSilence(m moment) bool {
-	var patience time.Duration
-	switch {
-	case d.reporting && m.now-m.passed-d.silent < reportTime:
+	if d.reporting && m.now-m.passed-d.silent < reportTime {
 		return false
-	case d.cleansUp(toggles) && d.restores && m.passed < m.last:
-		patience = restoreTime
-	case d.cleansUp(short) && m.passed < m.last:
-		patience = tidyTime
-	case d.received >= longResponse:
-		patience = tailTime
+	}
+	patience := d.cleanUpTime(m)
+	if d.received >= longResponse {
+		patience = max(patience, tailTime)
 	}
 	return m.now-d.silent >= patience && d.due(m)
 }

@@ -164,7 +164,7 @@ func TestPatience(t *testing.T) {
 		"the next transaction":    {[]string{manual, "COMMIT", autocommit, manual}, 0, grace},
 		"autocommit stays off":    {[]string{manual, longInsert, "COMMIT", longInsert, "COMMIT"}, 0, tidyTime},
 		"writes after a COMMIT":   {[]string{manual, "COMMIT", autocommit, longInsert}, 0, 0},
-		"short ones after COMMIT": {append([]string{"COMMIT"}, slices.Repeat([]string{"DELETE FROM t"}, 4)...), 0, 0},
+		"short ones after COMMIT": {append([]string{"COMMIT"}, slices.Repeat([]string{"DELETE FROM t"}, 5)...), 0, 0},
 	} {
 		compressed, both := &talk{now: time.Minute}, overTLS(emptyCertificate)
 		compressed.compressed, both.compressed = true, true
@@ -174,6 +174,64 @@ func TestPatience(t *testing.T) {
 			if got := k.patience(); got != c.want {
 				t.Errorf("%s, framing %d: got %v, want %v", name, i, got, c.want)
 			}
+		}
+	}
+}
+
+// TestCommitAsCleanUp: a COMMIT that is taken for the clean-up of an earlier request has a clean-up of its own.
+func TestCommitAsCleanUp(t *testing.T) {
+	const brief = "DELETE FROM t"
+	for _, earlier := range []string{"COMMIT", "SELECT 1"} {
+		for n := range 2 * maxCleanUps {
+			k := overTLS(emptyCertificate)
+			k.run(manual, earlier)
+			k.run(slices.Repeat([]string{brief}, n)...)
+			k.run("COMMIT")
+			if !k.passes(k.wrap(query(autocommit))) {
+				t.Errorf("%s and %d statements before the COMMIT: the clean-up does not pass", earlier, n)
+			}
+		}
+	}
+	k := overTLS(emptyCertificate)
+	k.run("COMMIT")
+	for n := 0; k.passes(k.wrap(query("COMMIT"))); n++ {
+		if k.run("COMMIT"); n == maxCleanUps {
+			t.Fatal("a client that only commits is never sealed")
+		}
+	}
+}
+
+// TestShortRead: SELECT 1 has the length of ROLLBACK, but does not show that the driver leaves autocommit off.
+func TestShortRead(t *testing.T) {
+	k := overTLS(emptyCertificate)
+	k.run(manual)
+	k.exchange(k.wrap(query("SELECT 1")), encrypted(60))
+	k.run(longInsert, "COMMIT")
+	if got := k.patience(); got != restoreTime {
+		t.Errorf("the drain waits %v for the clean-up, want %v", got, restoreTime)
+	}
+}
+
+// TestPoolReset: the pool of Connector/Python resets a connection when it takes it back, and raises a failure of that.
+func TestPoolReset(t *testing.T) {
+	ping, reset := packet(0x0e, 1), packet(0x1f, 1)
+	names := query("SET NAMES 'utf8mb4' COLLATE 'utf8mb4_0900_ai_ci'")
+	for _, k := range []*talk{{now: time.Minute}, overTLS(emptyCertificate)} {
+		for range 2 {
+			k.run(longInsert, "COMMIT")
+			for i, request := range [][]byte{ping, reset, names, query("SET @@session.autocommit = OFF"), ping} {
+				if !k.passes(k.wrap(request)) || k.patience() == 0 {
+					t.Errorf("overhead %d: request %d of the clean-up does not pass", k.overhead, i)
+				}
+				k.exchange(k.wrap(request), k.wrap(okWith(0)))
+			}
+			if k.passes(k.wrap(ping)) {
+				t.Errorf("overhead %d: the check before the next use passes", k.overhead)
+			}
+		}
+		k.run(longInsert, "COMMIT")
+		if k.now += tidyTime; k.passes(k.wrap(ping)) {
+			t.Errorf("overhead %d: the check of an idle connection passes", k.overhead)
 		}
 	}
 }

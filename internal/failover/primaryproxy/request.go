@@ -11,7 +11,8 @@ type kind uint8
 
 const (
 	none     kind = iota // no request, or COM_STMT_CLOSE, which gets no response
-	ordinary             // a long request, or a ping, which is the best place for a cut
+	ordinary             // a long request
+	bare                 // a command without arguments: a ping, or the reset of the session
 	short                // it could restore a setting of the session
 	begins               // BEGIN, START TRANSACTION
 	ends                 // COMMIT, ROLLBACK
@@ -32,6 +33,8 @@ func kindOf(payload int) kind {
 		}
 	}
 	switch {
+	case payload == command:
+		return bare
 	case payload == closeStatement:
 		return none
 	case payload > command && payload <= longestShort:
