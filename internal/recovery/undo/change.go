@@ -59,8 +59,8 @@ type image struct {
 // reference is the value of the columns of a unique key or a foreign key.
 type reference struct {
 	token token // 0 if a column is NULL
-	// similar is for a unique key. It is a guess: values probably share it if the server takes them for equal. So it
-	// may cause a refusal or separate two statements, but it must never decide whether a row is changed.
+	// similar is a guess: values probably share it if the server takes them for equal. So it may cause a refusal,
+	// delay a check or separate two statements, but it must never decide whether a row is changed.
 	similar  token
 	literals []string
 }

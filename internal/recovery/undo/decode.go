@@ -148,12 +148,10 @@ func (d *decoder) image(c *change, out *image, m *rows.Image) {
 		}
 	}
 	for _, l := range s.parents {
-		value := reference{token: d.linkToken(s, m, l, tokenChild)}
-		out.parents = append(out.parents, refer(value, l.columns, writes))
+		out.parents = append(out.parents, refer(d.linkValue(s, m, l, tokenChild), l.columns, writes))
 	}
 	for _, l := range s.children {
-		value := reference{token: d.linkToken(s, m, l, tokenParent)}
-		out.children = append(out.children, refer(value, l.columns, writes))
+		out.children = append(out.children, refer(d.linkValue(s, m, l, tokenParent), l.columns, writes))
 	}
 }
 

@@ -118,9 +118,9 @@ func (s *script) addToGroup(g *group, m *member) {
 		if s.req.AllowOrphans {
 			return
 		}
-		if deferred || s.survey.returns(r.token) {
+		if deferred || s.survey.returns(r.similar) { // a wrong guess only moves the check to the end
 			variable = ""
-			s.batch.await(r.token)
+			s.batch.await(r.similar)
 		}
 		g.probe(probeKind{variable: variable, link: l}, m, r)
 	}

@@ -2,6 +2,7 @@ package undo
 
 import (
 	"context"
+	"slices"
 
 	"kingbus/internal/mysql/rows"
 )
@@ -11,7 +12,7 @@ type survey struct {
 	// repeated has the keys of the rows with several chosen changes, by reference.similar.
 	repeated filter
 	// parents counts the changes that bring back a value of a parent table, for those that can follow their
-	// children in the script.
+	// children in the script. It has both tokens of each value.
 	parents map[token]int
 	// links has the values of foreign keys that the script brings back. held has those that the mistake has
 	// given to parents. Both are nil if there are no foreign keys.
@@ -55,12 +56,16 @@ func (j *job) newSurvey(ctx context.Context) (survey, error) {
 // count adds a change to parents, or removes it.
 func (s *survey) count(c *change, n int) {
 	for i, r := range only(c.before.children, c.after.children) {
-		if !c.unchecked() && (!c.shape.children[i].acts(c.kind) || c.kind == rows.Delete && !c.cascadesLogged()) {
+		// A cascade can also delete a parent behind a key that restricts, if the child is the row that has caused it.
+		acts := c.shape.children[i].acts(c.kind) && (c.kind != rows.Delete || c.cascadesLogged())
+		if !acts && !c.unchecked() && !c.shape.cascaded {
 			continue
 		}
-		s.parents[r.token] += n
-		if s.parents[r.token] <= 0 {
-			delete(s.parents, r.token)
+		for _, t := range slices.Compact([]token{r.token, r.similar}) {
+			s.parents[t] += n
+			if s.parents[t] <= 0 {
+				delete(s.parents, t)
+			}
 		}
 	}
 }

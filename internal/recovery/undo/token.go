@@ -72,10 +72,15 @@ func (d *decoder) uniqueValue(s *shape, m *rows.Image, n int) reference {
 			d.forms = append(d.forms, m.Cell(i).Raw...)
 			continue
 		}
-		text := d.guessWeights(s.def.Columns[i].Collation, s.layout.Columns[i].Value(m.Cell(i)).Text)
-		d.forms = append(binary.AppendUvarint(d.forms, uint64(len(text))), text...)
+		d.addWeights(s, m, i)
 	}
 	return reference{token: exact, similar: d.tokenOf(tokenUnique+n, s.Schema, s.Table, "similar")}
+}
+
+// addWeights appends guessWeights for a column to d.forms.
+func (d *decoder) addWeights(s *shape, m *rows.Image, column int) {
+	text := d.guessWeights(s.def.Columns[column].Collation, s.layout.Columns[column].Value(m.Cell(column)).Text)
+	d.forms = append(binary.AppendUvarint(d.forms, uint64(len(text))), text...)
 }
 
 func (t *table) isText(column int) bool { return t.def.Columns[column].Collation != "" }
@@ -100,6 +105,23 @@ func (d *decoder) linkToken(s *shape, m *rows.Image, l *link, kind int) token {
 		return 0
 	}
 	return d.tokenOf(kind, l.id)
+}
+
+// linkValue returns the value of a foreign key with both of its tokens. Only a script that skips rows needs the guess.
+func (d *decoder) linkValue(s *shape, m *rows.Image, l *link, kind int) reference {
+	exact := d.linkToken(s, m, l, kind)
+	if exact == 0 || !d.req.SkipChanged || !slices.ContainsFunc(l.columns, s.isText) {
+		return reference{token: exact, similar: exact}
+	}
+	d.forms = d.forms[:0]
+	for n, i := range l.columns {
+		if s.isText(i) {
+			d.addWeights(s, m, i)
+		} else {
+			d.forms, _, _ = s.appendForms(d.forms, m, l.columns[n:n+1]) // linkToken has read this column
+		}
+	}
+	return reference{token: exact, similar: d.tokenOf(kind, l.id, "similar")}
 }
 
 // filter is a Bloom filter of tokens.

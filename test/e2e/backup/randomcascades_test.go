@@ -135,20 +135,17 @@ type codeType struct {
 	noPad, full bool
 	// padded means that all foreign keys use codes, and that none restricts a delete.
 	padded bool
-	// spelled lets children spell a code differently. Then the keys form no cycle, because in a cycle a script with
-	// --skip-changed knows only by equal bytes that a parent will follow its child.
-	spelled bool
 }
 
 var (
 	// With codeTypes, InnoDB and SQL agree about the children of a row. With paddedTypes, they do not.
 	codeTypes = []codeType{
-		{parent: "CHAR", child: "VARCHAR", spelled: true},
+		{parent: "CHAR", child: "VARCHAR"},
 		{parent: "VARCHAR", child: "CHAR", noPad: true, full: true},
 		{parent: "CHAR", child: "CHAR", noPad: true},
-		{parent: "VARCHAR", child: "VARCHAR", noPad: true, spelled: true},
+		{parent: "VARCHAR", child: "VARCHAR", noPad: true},
 		{parent: "CHAR", child: "VARCHAR", noPad: true, full: true},
-		{parent: "VARCHAR", child: "CHAR", spelled: true},
+		{parent: "VARCHAR", child: "CHAR"},
 		{parent: "VARCHAR", child: "VARCHAR"},
 	}
 	paddedTypes = []codeType{
@@ -178,10 +175,8 @@ func (w *web) code(unique string) string {
 
 // spell returns an expression by which a child can refer to a code.
 func (w *web) spell(code string) string {
-	if w.codes.spelled && w.random.IntN(3) == 0 {
-		code = "UPPER(" + code + ")"
-	}
-	if w.codes.padded || w.codes.spelled && !w.codes.noPad && w.random.IntN(2) == 0 {
+	code = fmt.Sprintf(w.pick("%s", "%s", "UPPER(%s)"), code)
+	if w.codes.padded || !w.codes.noPad && w.random.IntN(2) == 0 {
 		return "RPAD(" + code + ", 30, ' ')"
 	}
 	return code
@@ -242,10 +237,7 @@ func (u *undoer) newWeb(number int, codes codeType) *web {
 		}
 		for k := range min(i, 1) + u.random.IntN(3) {
 			parent := u.random.IntN(parents)
-			if i == 0 && codes.spelled {
-				break
-			}
-			if i > 0 && (k == 0 || codes.spelled) {
+			if k == 0 && i > 0 {
 				parent = u.random.IntN(i)
 			}
 			key, definition := w.newKey(t.name, k, parent)
