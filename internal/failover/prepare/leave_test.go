@@ -53,7 +53,7 @@ func TestLeaveEnd(t *testing.T) {
 		warns bool
 	}{
 		"connected":      {View{Archive: true, Format: now, Connected: true}, []string{stop + ", and", final}, false},
-		"stopped, whole": {View{Archive: true, Format: now, Stopped: true, Executed: all}, []string{stop, final}, false},
+		"stopped late":   {View{Archive: true, Format: now, Stopped: true, Executed: all}, []string{stop, final}, false},
 		"stopped early":  {View{Archive: true, Format: now, Stopped: true}, nil, true},
 		"no link":        {View{Archive: true, Format: now}, []string{stop}, true},
 		"held":           {View{Archive: true, Format: now - 1, Connected: true}, []string{stop}, true},

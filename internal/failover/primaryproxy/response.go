@@ -34,8 +34,8 @@ func mayBeReport(payload int, followsReport bool) bool {
 
 // replyOf judges a piece of a response. reporting means that the piece before it may have been a progress report.
 func (f *framing) replyOf(piece []byte, reporting bool) (r reply) {
-	last, size := piece, 0
-	for rest, whole := piece, true; len(rest) > 0 || size == 0; {
+	last, size, whole := piece, 0, false
+	for rest := piece; len(rest) > 0 || size == 0; {
 		last = rest
 		if size, rest, whole = f.next(last); !whole {
 			return r

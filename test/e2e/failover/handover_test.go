@@ -37,19 +37,20 @@ func TestHandover(t *testing.T) {
 	})
 }
 
-func plannedStops(t *testing.T, o mysqltest.Options) {
+// startPair starts a node that manages the source db1 and its replica db2.
+func startPair(t *testing.T, o mysqltest.Options) (n *rig.Node, one, two *mysqltest.Instance) {
 	dir, grants := rig.Dir(t), instance.ManageGrants+", SYSTEM_USER"
 	o.Name = "db1"
-	one := rig.StartSource(t, dir, o)
+	one = rig.StartSource(t, dir, o)
 	o.Name = "db2"
-	two := mysqltest.Start(t, o)
+	two = mysqltest.Start(t, o)
 	if o.Flavour.MariaDB() {
 		grants = instance.MariaManageGrants
 	} else {
 		rig.Execute(t, one, "SET GLOBAL rpl_semi_sync_source_enabled = ON")
 	}
-	n := rig.NewForwardingCluster(t, dir, one, 1, "--failover=auto", "--failover-delay=1h").AwaitLeader()
-	secret, book := rig.PasswordFile(t, dir), rig.NewBook(t)
+	n = rig.NewForwardingCluster(t, dir, one, 1, "--failover=auto", "--failover-delay=1h").AwaitLeader()
+	secret := rig.PasswordFile(t, dir)
 	for _, inst := range []*mysqltest.Instance{one, two} {
 		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: grants}
 		if err := inst.CreateUser(t.Context(), manager); err != nil {
@@ -63,6 +64,12 @@ func plannedStops(t *testing.T, o mysqltest.Options) {
 		"GRANT INSERT ON d.* TO app")
 	n.Insist("server", "rejoin", "db2")
 	rig.AwaitValue(t, two, "SELECT COUNT(*) FROM mysql.db WHERE user = 'app'", "1")
+	return n, one, two
+}
+
+func plannedStops(t *testing.T, o mysqltest.Options) {
+	n, one, two := startPair(t, o)
+	book := rig.NewBook(t)
 	for _, inst := range []*mysqltest.Instance{one, one, one, two} {
 		address := inst.Addr()
 		book.StartApplication(func() string { return address })
