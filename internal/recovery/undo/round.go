@@ -102,12 +102,12 @@ func (c *change) dependencies() (own, foreign []token) {
 		}
 		for i, r := range only(m.parents, nil) {
 			if c.shape.parents[i].circular() {
-				own, foreign = append(own, r.token), append(foreign, r.token.as(tokenParent))
+				own, foreign = append(own, r.similar), append(foreign, r.similar.as(tokenParent))
 			}
 		}
 		for i, r := range only(m.children, nil) {
 			if c.shape.children[i].circular() {
-				own, foreign = append(own, r.token), append(foreign, r.token.as(tokenChild))
+				own, foreign = append(own, r.similar), append(foreign, r.similar.as(tokenChild))
 			}
 		}
 	}
