@@ -304,6 +304,9 @@ func (p *shop) runScript(c client, script string, undone shopRows) result {
 		if committed || slices.Equal(c.options, option) {
 			p.Fatalf("the script with %q ended with %v", c.options, r)
 		}
+		if strings.Contains(r.output, "NOTHING IS CHANGED") {
+			output = "" // a row that this run has skipped may have no conflict in the next one
+		}
 		c.options = option
 		p.counts["further runs with @kingbus_leave"]++
 	}
