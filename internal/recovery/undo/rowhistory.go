@@ -171,8 +171,11 @@ func (j *job) splitRows(why, instead string) error {
 // ties says how a change belongs to others of its row.
 type ties struct {
 	row uint64
-	// newer and older have the keys that the change shares with such changes. The guard may take two rows for one.
+	// newer and older have the keys that the change shares with such changes.
 	newer, older []token
+	// freed and taken are reference.similar of a key that the change removes or adds, or 0. They tie a row to its
+	// successor in another spelling. That is a guess, so it is not made for rows that keep their keys.
+	freed, taken token
 }
 
 // pass returns the ties of the script's next change.
@@ -182,21 +185,29 @@ func (h *histories) pass(c *change, v verdict) (t ties) {
 		return t
 	}
 	t.row = row.newest
+	before, after := c.keys()
 	for _, key := range c.keyValues() {
 		s, known := h.spans[key.similar]
 		if !known {
 			continue
 		}
+		spelled := key.similar != key.token
 		if s.passed > 0 {
 			h.open--
 			if !v.superseded {
-				t.newer = append(t.newer, key.similar)
+				t.newer = append(t.newer, key.token)
+				if spelled && key.token != after {
+					t.freed = key.similar
+				}
 			}
 		}
 		s.passed++
 		if s.passed < s.changes {
 			h.open++
-			t.older = append(t.older, key.similar)
+			t.older = append(t.older, key.token)
+			if spelled && key.token != before {
+				t.taken = key.similar
+			}
 		}
 		h.spans[key.similar] = s
 	}
@@ -209,13 +220,21 @@ func (r *round) findHalfRows() (statements []string) {
 	var reads, writes []string
 	for i := range r.members {
 		m := &r.members[i]
-		for _, key := range m.ties.newer {
+		newer := m.ties.newer
+		if m.ties.freed != 0 {
+			newer = append(slices.Clip(newer), m.ties.freed)
+		}
+		for _, key := range newer {
 			reads = append(reads, fmt.Sprintf("IF(@kingbus_skip&%d AND @kingbus_u%x>>40=@kingbus_run,"+
 				"@kingbus_u%[2]x&(1<<40)-1,NULL)", m.bit, key))
 		}
 		for _, key := range m.ties.older {
 			writes = append(writes, fmt.Sprintf("@kingbus_u%x=IF(~@kingbus_skip&@kingbus_todo&%d,"+
 				"@kingbus_run<<40|%d,0)", key, m.bit, m.ties.row))
+		}
+		if m.ties.taken != 0 { // a skipped change keeps the value, which may be that of another row
+			writes = append(writes, fmt.Sprintf("@kingbus_u%x=IF(~@kingbus_skip&@kingbus_todo&%d,"+
+				"@kingbus_run<<40|%d,@kingbus_u%[1]x)", m.ties.taken, m.bit, m.ties.row))
 		}
 	}
 	if reads != nil {

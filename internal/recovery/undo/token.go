@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 	"math/bits"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"kingbus/internal/mysql/charset"
 	"kingbus/internal/mysql/rows"
@@ -93,11 +95,20 @@ func (d *decoder) guessWeights(name, text string) string {
 		d.collations[name] = c
 	}
 	key := c.Key(text)
-	if !key.Equates && strings.HasSuffix(name, "_ci") {
-		return c.Outlines(text)[0]
+	if key.Equates || !strings.HasSuffix(name, "_ci") {
+		return key.Weights
 	}
-	return key.Weights
+	guess := []byte(c.Outlines(text)[0])
+	for _, r := range text {
+		if r > 0xffff && knowsEmoji.MatchString(name) { // an outline takes all these for one character
+			guess = utf8.AppendRune(guess, r)
+		}
+	}
+	return string(guess)
 }
+
+// knowsEmoji matches the collations that tell the characters above U+FFFF apart.
+var knowsEmoji = regexp.MustCompile(`_(520|0900|uca1400)_`)
 
 // linkToken returns the value of a foreign key, or 0 for NULL.
 func (d *decoder) linkToken(s *shape, m *rows.Image, l *link, kind int) token {

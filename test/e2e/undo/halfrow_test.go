@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -102,6 +103,26 @@ func (s *site) testSpellings(t *testing.T) {
 			}
 		})
 	}
+	for n, changed := range []string{"かき", "がき"} {
+		s.example(t, fmt.Sprint("a conflict of a similar row ", n), words("general_ci", "かき"), func(e *example) {
+			e.write("INSERT INTO t VALUES ('がき', 3); ALTER TABLE t ADD n INT DEFAULT 0")
+			args := c.args(e.write("UPDATE t SET n = 1"), "--skip-changed")
+			e.write("UPDATE t SET n = 2 WHERE id = '" + changed + "'")
+			e.apply(e.T, c, e.script(e.T, args...))
+			rows := "SET NAMES utf8mb4; SELECT GROUP_CONCAT(id, n) FROM " + e.schema + ".t WHERE n > 0"
+			if got := query(e.T, e.source, rows)[0][0]; got != changed+"2" {
+				e.Errorf("these rows are not undone: %s", got)
+			}
+		})
+	}
+	s.example(t, "another emoji", words("unicode_520_ci", "ok😀"), func(e *example) {
+		mistake := e.write("DELETE FROM t")
+		e.write("INSERT INTO t VALUES ('ok😁', 3)")
+		e.apply(e.T, c, e.script(e.T, c.args(mistake)...))
+		if got := query(e.T, e.source, "SELECT COUNT(*) FROM "+e.schema+".t")[0][0]; got != "3" {
+			e.Errorf("the table has %s rows", got)
+		}
+	})
 	equal := map[string][2]string{"general_ci": {"René", "rene"}, "unicode_ci": {"Maße", "Masse"}}
 	for collation, keys := range equal {
 		s.example(t, "one row with "+collation, words(collation, keys[0]), func(e *example) {
