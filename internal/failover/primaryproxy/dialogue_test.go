@@ -37,7 +37,8 @@ func okWith(status uint16) []byte {
 
 // wrap returns packets as they travel.
 func (k *talk) wrap(packets []byte) []byte {
-	if n := len(packets); k.compressed {
+	if k.compressed {
+		n := len(packets)
 		packets = append([]byte{byte(n), byte(n >> 8), 0, 0, 0, 0, 0}, packets...)
 	}
 	if k.overhead > 0 {
@@ -195,7 +196,8 @@ func TestCommitAsCleanUp(t *testing.T) {
 	k := overTLS(emptyCertificate)
 	k.run("COMMIT")
 	for n := 0; k.passes(k.wrap(query("COMMIT"))); n++ {
-		if k.run("COMMIT"); n == maxCleanUps {
+		k.run("COMMIT")
+		if n == maxCleanUps {
 			t.Fatal("a client that only commits is never sealed")
 		}
 	}
