@@ -134,7 +134,8 @@ func settings() []Record {
 		{Setting, "failovers", 7, nil, "the automatic failovers of the hour before the last one"},
 		{Setting, "delay/", 7, nil, "the replication delay of a managed server during its rebuild, by name"},
 		{
-			Setting, "failover-pause", 7, map[string]uint16{"server": AwaitedSource, "why": AwaitedSource},
+			Setting, "failover-pause", 7,
+			map[string]uint16{"server": AwaitedSource, "why": AwaitedSource, "unseen": AwaitedSource},
 			"how long automatic failover is still paused, and for which stop of the source",
 		},
 		{Setting, "replica-nodes", 7, nil, "the present and former addresses of nodes that replicas may know"},

@@ -29,13 +29,15 @@ type seenPause struct {
 	at time.Time
 }
 
+func (s *seenPause) is(p roster.Pause) bool { return s.ID == p.ID && s.Left == p.Left }
+
 // countPause counts pauses down, and ends them. It runs on each node.
 func (c *countdown) countPause(ctx context.Context) {
 	seen := &seenPause{}
 	for ctx.Err() == nil {
 		now := c.fleet.Now()
 		pause := now.Pause
-		if pause != seen.Pause {
+		if !seen.is(pause) {
 			seen = &seenPause{pause, time.Now()}
 			c.seen.Store(seen)
 		}
@@ -69,7 +71,7 @@ func (c *countdown) pauseLeft(now *roster.Roster) time.Duration {
 		return 0
 	}
 	left := now.Pause.Left
-	if seen := c.seen.Load(); seen != nil && seen.Pause == now.Pause {
+	if seen := c.seen.Load(); seen != nil && seen.is(now.Pause) {
 		left -= time.Since(seen.at)
 	}
 	return max(time.Second, left.Round(time.Second))

@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -32,22 +33,53 @@ func shutOutOf(l Listed) (accounts []string) {
 	return accounts
 }
 
-// onlyShutsOut reports whether logins are the only obstacle to a switchover, and concern an account in use.
-func onlyShutsOut(l Listed) bool {
+// unseenOf returns the other accounts whose plugin is active at the source, but not at a replica. They count as in use
+// if the source counts no logins, because its process list misses short connections.
+func unseenOf(l Listed, source instance.State) (accounts []string) {
+	if source.CountsLogins() {
+		return nil
+	}
+	for _, plugin := range source.Logins {
+		accounts = append(accounts, l.state.Stranded[plugin]...)
+	}
+	accounts = slices.DeleteFunc(accounts, func(account string) bool {
+		seen := func(f health.Finding) bool { return f.ID == health.NoAccount && f.Detail == account }
+		return slices.ContainsFunc(l.Findings, seen)
+	})
+	return accounts[:min(len(accounts), maxShutOut)]
+}
+
+// shutsOut reports whether an account in use, or one of unseen, cannot log in to a server.
+func shutsOut(l Listed, unseen []string) bool {
+	for _, accounts := range l.state.Stranded {
+		if slices.ContainsFunc(accounts, func(account string) bool { return slices.Contains(unseen, account) }) {
+			return true
+		}
+	}
+	return len(shutOutOf(l)) > 0
+}
+
+// onlyShutsOut reports whether logins are the only obstacle to a switchover, and concern an account that may be in use.
+func onlyShutsOut(l Listed, source instance.State) bool {
 	other := func(f health.Finding) bool { return f.ID != health.NoAccount && f.ID != health.LockedOut }
-	return !l.Source && !l.stopping && len(shutOutOf(l)) > 0 &&
+	return !l.Source && !l.stopping && shutsOut(l, unseenOf(l, source)) &&
 		!slices.ContainsFunc(l.Findings.With(health.BlocksSwitchover|health.BlocksFailover), other)
 }
 
 // beginWait pauses automatic failover if a replica in list has only that obstacle. refusal is why no replica can take
 // over, and beginWait returns it with what follows from it.
 func (r Reader) beginWait(ctx context.Context, list []Listed, source mysqlctl.Server, refusal error) error {
-	i := slices.IndexFunc(list, onlyShutsOut)
+	var from instance.State
+	if i := slices.IndexFunc(list, func(l Listed) bool { return l.Name == source.Name }); i >= 0 {
+		from = list[i].state
+	}
+	i := slices.IndexFunc(list, func(l Listed) bool { return onlyShutsOut(l, from) })
 	if i < 0 || r.fleet.Stream.Status().Node.Format < formats.AwaitedSource {
 		return refusal
 	}
-	pause := roster.Pause{ID: rand.Text(), Left: returnTime, Server: source.Name, Why: roster.Clip(
-		"these accounts cannot log in to " + list[i].Name + ": " + strings.Join(shutOutOf(list[i]), ", "))}
+	pause := roster.Pause{ID: rand.Text(), Left: returnTime, Server: source.Name, Unseen: unseenOf(list[i], from)}
+	pause.Why = roster.Clip("these accounts cannot log in to " + list[i].Name + ": " +
+		strings.Join(append(shutOutOf(list[i]), pause.Unseen...), ", "))
 	err := r.rememberShutOut(ctx, list, source.Name) // first, because the leader may not have seen these clients
 	if err == nil {
 		err = r.fleet.Store.PutIf(ctx, roster.PauseKey, meta.Encode(pause),
@@ -66,7 +98,7 @@ func (f *Fleet) EndWait(ctx context.Context, seen *roster.Roster, source mysqlct
 	if seen.Pause.Server == "" {
 		return
 	}
-	waits := seen.Pause.Server == source.Name && (likely == nil || len(shutOutOf(*likely)) > 0)
+	waits := seen.Pause.Server == source.Name && (likely == nil || shutsOut(*likely, seen.Pause.Unseen))
 	if link := f.Host.Link(); waits && link.Followed && !link.Silent() {
 		ctx, cancel := context.WithTimeout(ctx, CheckTime)
 		defer cancel()

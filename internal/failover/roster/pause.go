@@ -21,6 +21,8 @@ type Pause struct {
 	// begun it.
 	Server string `json:"server,omitempty"`
 	Why    string `json:"why,omitempty"`
+	// Unseen are the accounts in Why that count as in use only because Server cannot tell.
+	Unseen []string `json:"unseen,omitempty"`
 }
 
 // Awaited returns why failovers wait for the return of a source, or "".

@@ -99,6 +99,10 @@ func (w *world) needPlugin(source *machine, inUse bool) {
 // stopDespiteRefusal stops the source, whose application can log in nowhere else. No failover may follow yet.
 func (w *world) stopDespiteRefusal(ctx context.Context, source *machine) {
 	w.needPlugin(source, true)
+	w.stopAndWait(ctx, source)
+}
+
+func (w *world) stopAndWait(ctx context.Context, source *machine) {
 	done := w.handOver(ctx, source)
 	w.expect(done.SessionsEnded && strings.Contains(done.Reason, "waits up to five minutes"), "the handover: %+v", done)
 	w.locked(source.crash)
@@ -142,15 +146,17 @@ func (w *world) operatorEndsWait(ctx context.Context, source *machine) {
 func (w *world) repairEndsWait(ctx context.Context, source *machine) {
 	w.stopDespiteRefusal(ctx, source)
 	repaired := w.replicas(source, func(*machine) {})[1]
-	w.locked(func() {
-		before := repaired.accounts
-		repaired.accounts = func(s *instancetest.Server) {
-			before(s)
-			s.Logins, s.Stranded = []string{"pam"}, nil
-		}
-	})
+	w.locked(repaired.installPlugin)
 	w.replaced(source, "after the repair of a replica")
 	w.expectSource(repaired, "which has the plugin")
+}
+
+func (m *machine) installPlugin() {
+	before := m.accounts
+	m.accounts = func(s *instancetest.Server) {
+		before(s)
+		s.Logins, s.Stranded = []string{"pam"}, nil
+	}
 }
 
 func (w *world) staysAway(ctx context.Context, source *machine) {
@@ -161,10 +167,17 @@ func (w *world) staysAway(ctx context.Context, source *machine) {
 	w.expectNamed(verdict.WritesBlocked)
 }
 
-// unusedAccount: an account that no client uses refuses the handover, but delays no failover.
+// unusedAccount: an account that no client uses refuses the handover, but delays no failover. MariaDB counts no logins,
+// so the account may be that of an application with short connections there.
 func (w *world) unusedAccount(ctx context.Context, source *machine) {
 	time.Sleep(2 * surveyEvery) // the leader forgets the clients of the last scene
 	w.needPlugin(source, false)
+	if w.maria {
+		w.stopAndWait(ctx, source)
+		w.replicas(source, (*machine).installPlugin)
+		w.replaced(source, "after the repair of the replicas")
+		return
+	}
 	done := w.handOver(ctx, source)
 	w.expect(done.SessionsEnded, "the handover: %+v", done)
 	w.locked(source.crash)
