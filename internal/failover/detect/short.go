@@ -23,7 +23,9 @@ import (
 //
 //   - The roster says that the last process which kingbus has followed skipped the sync, and has crashed.
 //   - No node has seen a shutdown, and nobody has made the server writable.
-//   - The first commit that the server lacks came at most shortWindow before the server vanished.
+//   - The first commit that the server lacks came at most shortWindow before the server vanished. Its GTIDs do not
+//     show that, because a snapshot can be rolled forward, also with an empty transaction in place of a mistake. So a
+//     commit also counts as missing if it is not at its place in the server's binlog.
 //
 // Each input is stored, or comes from the server, because the nodes may have lost power, too. The last stored commit
 // shows until when a busy source has lived. For an idle one, the leader stores roster.Heard. Without that, the
@@ -119,7 +121,7 @@ func (m *Monitor) lostPower(ctx context.Context, source mysqlctl.Server) error {
 	if err != nil {
 		return fmt.Errorf("it cannot read the state of the source: %w", err)
 	}
-	now, f := m.fleet.Now(), m.Facts()
+	now, f, cut := m.fleet.Now(), m.Facts(), m.fleet.Host.Link().Cut
 	crash, heard := now.Relaxed(source.UUID).Crash, now.Source.Heard(source.UUID)
 	switch {
 	case m.fleet.Stream.Status().Node.Format < formats.Heard:
@@ -132,12 +134,18 @@ func (m *Monitor) lostPower(ctx context.Context, source mysqlctl.Server) error {
 		return errors.New("it has not seen that the source has crashed while it skipped the sync")
 	case !st.ReadOnly:
 		return errors.New("somebody has made the source writable")
+	case cut == 0: // a server syncs the beginning of each file
+		return errors.New("the source lacks a whole binlog file")
 	}
-	first, last, err := m.missingCommits(ctx, st.Executed)
+	var first, last time.Time
+	inPlace, err := m.fleet.BeforeEnd(ctx, cut)
+	if err == nil {
+		first, last, err = m.missingCommits(ctx, inPlace.Intersect(st.Executed))
+	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("it cannot read the commits that the source lacks: %w", err)
-	case first.IsZero(): // InnoDB has kept them all, so a failover brings back nothing that a restore has removed
+	case first.IsZero(): // its binlog has lost no commit
 		return nil
 	case max(last.Sub(first), heard.At.Sub(first))+heardSlack > shortWindow:
 		return fmt.Errorf("the source lacks commits since %s UTC, which is too long before it vanished",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/scan"
@@ -41,6 +42,26 @@ func BinlogOf(c *catalogue.Catalogue) Binlog {
 			}
 		}
 		return context.Cause(ctx)
+	}
+}
+
+// BeforeEnd returns the stored transactions that remain if the last file loses a number of bytes at its end.
+type BeforeEnd func(ctx context.Context, bytes uint64) (gtid.Set, error)
+
+// BeforeEndOf returns the BeforeEnd of a catalogue, which may open later.
+func BeforeEndOf(c *catalogue.Catalogue) BeforeEnd {
+	return func(ctx context.Context, bytes uint64) (gtid.Set, error) {
+		at := c.End()
+		if at.Pos < binlog.MagicSize+bytes {
+			return gtid.Set{}, errors.New("they begin before the last stored file")
+		}
+		at.Pos -= bytes
+		place, err := c.Find(ctx, stream.Target{Position: at})
+		if inside := (*stream.PositionError)(nil); errors.As(err, &inside) {
+			at.Pos = inside.Start
+			place, err = c.Find(ctx, stream.Target{Position: at})
+		}
+		return place.Executed, err
 	}
 }
 

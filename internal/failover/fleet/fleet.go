@@ -24,6 +24,8 @@ type Fleet struct {
 	Served func() stream.Status
 	// Binlog is needed only for an automatic rebuild, and with kingbus_source_syncs = innodb.
 	Binlog Binlog
+	// BeforeEnd is needed only with kingbus_source_syncs = innodb.
+	BeforeEnd BeforeEnd
 	// Suspected returns what backups have found against the server with a UUID. It must not wait. Optional.
 	Suspected func(uuid string) health.Suspicion
 	// Filters has the binlog filter that a leader has read from the source. Optional.

@@ -42,8 +42,9 @@ type Link struct {
 	Diverged bool
 	// Refusal is why this node leads, and cannot follow a source that answers. Otherwise, it is "".
 	Refusal source.Kind
-	// Short is source.Problem.PowerLoss of that refusal.
+	// Short is source.Problem.PowerLoss of that refusal, and Cut its field of that name.
 	Short bool
+	Cut   uint64
 	// Guarantee is what the leader sees over its link now, or nil. Only the leader has its bypasses.
 	Guarantee *verdict.Guarantee
 	// Drained is source.Status.Drained if all that this node has received is committed, or zero.

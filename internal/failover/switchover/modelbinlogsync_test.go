@@ -33,6 +33,8 @@ type binlogDisk struct {
 	unlogged gtid.Set
 	// restored means that an operator has put a snapshot in place of its data, and wants it to stay the source.
 	restored bool
+	// relogged are the transactions that it has, although they are not where kingbus has read them in its binlog.
+	relogged gtid.Set
 	// lateSkip is the last statement that has set sync_binlog to 0.
 	lateSkip string
 }
@@ -109,8 +111,11 @@ func (m *machine) copied() {
 // short reports whether the server is the source, and kingbus cannot follow it because of lost commits.
 func (m *machine) short() bool {
 	return m.holes && m.up && followedIn(m.w.settings).Server == m.Name && m.w.source.Name == m.Name &&
-		!plus(m.executed, m.waiting).ContainsSet(m.w.stored)
+		!m.inPlace().ContainsSet(m.w.stored)
 }
+
+// inPlace returns the transactions of the server without those that kingbus would miss in its binlog.
+func (m *machine) inPlace() gtid.Set { return plus(m.executed, m.waiting).Subtract(m.relogged) }
 
 // acceptHoles acts as an operator who has replaced or verified the data of a server.
 func (w *world) acceptHoles(ctx context.Context, m *machine) {

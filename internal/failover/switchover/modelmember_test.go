@@ -149,7 +149,7 @@ func (m *member) pull() {
 		f.Stopped, s = false, m.linked
 	}
 	if w.leader != m || f.Stopped || w.noProxy || !s.up || s.cut[m] && !s.stopping || // see stop
-		m.linked != s && !plus(s.executed, s.waiting).ContainsSet(w.stored) {
+		m.linked != s && !s.inPlace().ContainsSet(w.stored) {
 		if m.linked != nil || w.leader != m {
 			m.closed = w.leader == m && m.linked == s && s.refuses(m) && !s.ended
 			m.linked, m.unlinked = nil, time.Now()
@@ -290,6 +290,7 @@ func (m *member) link() fleet.Link {
 	source := m.w.machine(followedIn(m.settings).Server)
 	l.Diverged = source.short()
 	l.Short = l.Diverged && m.w.leader == m && !l.Stopped && !source.cut[m]
+	l.Cut = 1 // see beforeEnd
 	if m.linked != nil {
 		l.Since, l.Followed, l.Guarantee = m.since, true, m.linked.guarantee()
 	}

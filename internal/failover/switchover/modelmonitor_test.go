@@ -34,7 +34,7 @@ func (m *member) boot(ctx context.Context) {
 	m.linked, m.unlinked, m.drained = nil, time.Now(), time.Time{}
 	m.closed, m.heard, m.said, m.reports = false, false, detect.ReachReport{}, &meta.Reports{}
 	servers := fleet.New(m, m.runner.fleet.Host, m.dialSteady)
-	servers.Binlog = m.w.readBinlog
+	servers.Binlog, servers.BeforeEnd = m.w.readBinlog, m.w.beforeEnd
 	monitor := detect.NewMonitor(detect.MonitorConfig{
 		Fleet: servers, Attempt: m.runner.cfg.Attempt,
 		Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,

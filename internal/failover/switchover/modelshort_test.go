@@ -53,6 +53,12 @@ func (w *world) readBinlog(
 	return nil
 }
 
+// beforeEnd implements fleet.BeforeEnd. The binlog of the model has no bytes, so it asks the source.
+func (w *world) beforeEnd(context.Context, uint64) (set gtid.Set, _ error) {
+	w.locked(func() { set = w.machine(w.source.Name).inPlace().Intersect(w.stored) })
+	return set, nil
+}
+
 // TestModelShortBinlog has a source that returns without the end of its binlog, before any failover.
 func TestModelShortBinlog(t *testing.T) {
 	need.NoRace(t)
@@ -65,6 +71,8 @@ func TestModelShortBinlog(t *testing.T) {
 			{busy: 2 * time.Second},
 			{busy: 50 * time.Second, dark: time.Hour},
 			{busy: time.Second, idle: 45 * time.Second, dark: 2 * time.Minute},
+			{busy: 2 * time.Second, keepsGTIDs: true},
+			{busy: 62 * time.Second, keepsGTIDs: true, why: "too long before it vanished"},
 			{busy: 62 * time.Second, why: "too long before it vanished"},
 			{busy: 30 * time.Second, idle: 32 * time.Second, dark: time.Second, why: "too long before it vanished"},
 			{busy: time.Second, idle: 3 * time.Minute, dark: time.Second, why: "too long before it vanished"},
@@ -87,6 +95,9 @@ func TestModelShortBinlog(t *testing.T) {
 type shortCase struct {
 	busy, idle, dark time.Duration
 	why              string
+	// keepsGTIDs means that only its binlog lacks them: InnoDB has kept them, or an operator has rolled a snapshot
+	// forward, with an empty transaction in place of a mistake.
+	keepsGTIDs bool
 }
 
 // snapshot returns the transactions of a source, and then lets it commit for a time.
@@ -116,7 +127,12 @@ func (w *world) returnsShort(ctx context.Context, source *machine, c shortCase) 
 			w.ageHeard(source, c.dark)
 			w.boot(ctx)
 		}
-		source.reboot(set, c.why != "")
+		has := set
+		if c.keepsGTIDs {
+			has = source.executed
+		}
+		source.reboot(has, c.why != "")
+		source.relogged = has.Subtract(set)
 	})
 	if c.why == "" {
 		w.replaced(source, "of a source with a short binlog")

@@ -48,6 +48,8 @@ type Problem struct {
 	Diverged bool
 	// PowerLoss means that the source may have lost the end of its binlog, and that Action advises a failover.
 	PowerLoss bool
+	// Cut is how many bytes the source has lost then. It is 0 if it does not have the beginning of the same file.
+	Cut uint64
 	// At is the related position in the source's binlog, or zero.
 	At  binlog.Position
 	Err error // the cause; nil if kingbus itself found the problem

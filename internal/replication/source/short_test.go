@@ -40,6 +40,9 @@ func TestShortBinlog(t *testing.T) {
 		if cause != tt.short || command != tt.short || !strings.Contains(p.Action, "new-history") {
 			t.Errorf("%s: got %v", name, p)
 		}
+		if want := map[bool]uint64{true: 400}[len(tt.files) == len(restarted)]; p.Cut != want {
+			t.Errorf("%s: the source has lost %d bytes, want %d", name, p.Cut, want)
+		}
 	}
 }
 
