@@ -40,7 +40,11 @@ func TestShortBinlog(t *testing.T) {
 		if cause != tt.short || command != tt.short || !strings.Contains(p.Action, "new-history") {
 			t.Errorf("%s: got %v", name, p)
 		}
-		if want := map[bool]uint64{true: 400}[len(tt.files) == len(restarted)]; p.Cut != want {
+		var want uint64
+		if len(tt.files) == len(restarted) {
+			want = 400
+		}
+		if p.Cut != want {
 			t.Errorf("%s: the source has lost %d bytes, want %d", name, p.Cut, want)
 		}
 	}
