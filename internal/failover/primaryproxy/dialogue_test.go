@@ -281,7 +281,8 @@ func TestCloseStatement(t *testing.T) {
 	for _, f := range []framing{{}, {compressed: true}, {overhead: 24}, {compressed: true, overhead: 24}} {
 		k := &talk{dialogue: dialogue{framing: f}}
 		wrap := func(p []byte) []byte {
-			if p = k.wrap(p); f.overhead > 0 {
+			p = k.wrap(p)
+			if f.overhead > 0 {
 				return record(dataRecord, len(p)-recordHeader-overhead13+f.overhead)
 			}
 			return p

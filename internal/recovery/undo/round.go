@@ -186,12 +186,22 @@ func (s *script) chains(r *round) (inherited, marks string) {
 					fmt.Fprintf(&writes, "@kingbus_%x=IF(@kingbus_skip&%d,@kingbus_run,0),", key.token, m.bit)
 				}
 			}
+		}
+	}
+	return reads.String() + r.named(), writes.String()
+}
+
+// named returns operands with the bits of the changes whose rows are in @kingbus_leave.
+func (r *round) named() string {
+	var operands strings.Builder
+	for _, g := range r.groups {
+		for _, m := range g.members {
 			if m.ties.older != nil {
-				fmt.Fprintf(&reads, "|IF(FIND_IN_SET(%d,@kingbus_leave),%d,0)", m.ties.row, m.bit)
+				fmt.Fprintf(&operands, "|IF(FIND_IN_SET(%d,@kingbus_leave),%d,0)", m.ties.row, m.bit)
 			}
 		}
 	}
-	return reads.String(), writes.String()
+	return operands.String()
 }
 
 // tally returns the statement that counts the skipped changes of the round, and the transactions that it splits.
@@ -231,9 +241,13 @@ func (r *round) report() string {
 	}
 	const eight = "(SELECT 0 n UNION SELECT 1 UNION SELECT 2 UNION SELECT 3 UNION SELECT 4 UNION SELECT 5 UNION " +
 		"SELECT 6 UNION SELECT 7)"
-	why := fmt.Sprintf("IFNULL(NULLIF(%s,''),CASE 1 WHEN @kingbus_key>>n&1 THEN '%s' WHEN @kingbus_child>>n&1 THEN "+
+	named := r.named()
+	if named != "" {
+		named = "WHEN (0" + named + ")>>n&1 THEN '" + whyRow + "' "
+	}
+	why := fmt.Sprintf("IFNULL(NULLIF(%s,''),CASE 1 %sWHEN @kingbus_key>>n&1 THEN '%s' WHEN @kingbus_child>>n&1 THEN "+
 		"'%s' WHEN @kingbus_parent>>n&1 THEN '%s' ELSE '%s' END)",
-		column(func(m *member) string { return m.why }), whyKey, whyHasChild, whyNoParent, whyChanged)
+		column(func(m *member) string { return m.why }), named, whyKey, whyHasChild, whyNoParent, whyChanged)
 	return "SELECT 'skipped' AS `kingbus undo`, " +
 		column(func(m *member) string { return strings.Map(visible, m.shape.String()) }) + " AS `table`, " +
 		column(func(m *member) string { return m.text.key }) + " AS `row`, " +

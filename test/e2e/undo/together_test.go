@@ -287,7 +287,7 @@ var leaveAdvice = regexp.MustCompile(`run the script again with (--init-command=
 // runScript runs a script, and checks the rows. If it prints an option for a further run, it follows that advice.
 func (p *shop) runScript(c client, script string, undone shopRows) result {
 	var output string
-	for {
+	for leaves := false; ; leaves = true {
 		r := p.run(p.T, c, script)
 		output += r.output
 		committed := strings.Contains(r.output, committedLine)
@@ -296,6 +296,9 @@ func (p *shop) runScript(c client, script string, undone shopRows) result {
 			p.Fatalf("the script has changed rows, but ended with %v", r)
 		}
 		p.checkRows(undone, final, output, committed)
+		if committed && leaves && !strings.Contains(r.output, "another change of this row cannot be undone") {
+			p.Errorf("the script with %q does not say why it has left these rows: %v", c.options, r)
+		}
 		advice := leaveAdvice.FindStringSubmatch(r.output)
 		if advice == nil {
 			return r
