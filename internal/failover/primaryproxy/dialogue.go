@@ -21,6 +21,8 @@ import (
 //	finished  COMMIT or ROLLBACK                    after a silence of tidyTime, or of restoreTime if the
 //	                                                driver sets autocommit. Its clean-up passes
 //	tidying   SET autocommit in finished            after a silence of tidyTime. Short requests pass
+//	reset     two bare commands in finished, as a   after a silence of tidyTime. Requests of any length
+//	          pool's ping and reset are             pass, up to and including the next ping
 //
 // In no stage is a connection sealed while a request waits for its response to begin. Most stages are guesses from
 // lengths: see kindOf. A wrong guess moves the cut, but costs no response, because of that rule and schedule.last.
@@ -39,6 +41,7 @@ type dialogue struct {
 	cleanUps  int           // how many more requests may pass as a clean-up
 	repeats   int           // how many requests like COMMIT have passed as one, each with a clean-up of its own
 	doubtful  bool          // the last request like COMMIT got more than a bare OK, so it may have been a read
+	pinged    bool          // the last request was a bare command
 	reporting bool          // the last piece may have been a progress report
 }
 
@@ -50,13 +53,14 @@ const (
 	assumed
 	finished
 	tidying
+	reset
 )
 
 const (
 	// restoreTime is how long a drain waits for a SET autocommit that it expects, and tidyTime for other clean-ups.
 	restoreTime, tidyTime = 500 * time.Millisecond, 20 * time.Millisecond
-	// maxCleanUps is enough to restore read-only, autocommit, the isolation level and the database. The pool of
-	// Connector/Python needs the most: a ping, a reset, SET NAMES, SET autocommit and another ping.
+	// maxCleanUps is enough to restore read-only, autocommit, the isolation level and the database. After a
+	// reset, Connector/Python sets the character set, autocommit, the time zone and the SQL mode, and then pings.
 	maxCleanUps = 5
 	// maxGuesses allows for the statements that drivers send after a login.
 	maxGuesses = 5
@@ -113,6 +117,7 @@ func (d *dialogue) response(piece []byte, now time.Duration) {
 		d.advance(r.ok, now)
 	}
 	d.restores = d.restores || d.asked == toggles && r.ok
+	d.pinged = d.asked == bare
 	d.asked, d.running, d.reporting, d.silent = none, r.unfinished, r.mayBeReport, now
 	d.received += cmp.Or(len(piece), longResponse)
 }
@@ -127,12 +132,7 @@ func (d *dialogue) advance(ok bool, now time.Duration) {
 		d.doubtful = !ok
 	}
 	if d.cleansUp(k) {
-		d.cleanUps--
-		if k == toggles {
-			d.stage = tidying
-		} else if k == ends { // it can be the real end of the transaction
-			d.cleanUps, d.repeats = maxCleanUps, d.repeats+1
-		}
+		d.cleanUp(k)
 		return
 	}
 	d.restores = d.restores && (d.stage != finished || d.doubtful)
@@ -146,6 +146,23 @@ func (d *dialogue) advance(ok bool, now time.Duration) {
 	}
 }
 
+// cleanUp notes a request that has passed as a clean-up.
+func (d *dialogue) cleanUp(k kind) {
+	d.cleanUps--
+	switch {
+	case d.stage == reset:
+		if k == bare {
+			d.stage = idle
+		}
+	case d.pinged && k == bare:
+		d.stage, d.cleanUps = reset, maxCleanUps
+	case k == toggles:
+		d.stage = tidying
+	case k == ends: // it can be the real end of the transaction
+		d.cleanUps, d.repeats = maxCleanUps, d.repeats+1
+	}
+}
+
 // cleansUp reports whether a request may belong to the transaction that has just ended.
 func (d *dialogue) cleansUp(k kind) bool {
 	switch {
@@ -153,6 +170,8 @@ func (d *dialogue) cleansUp(k kind) bool {
 		return false
 	case d.stage == finished: // some pools follow each COMMIT with a ROLLBACK
 		return k != ordinary && k != begins && (k != ends || d.repeats < maxCleanUps)
+	case d.stage == reset:
+		return k != begins && k != ends
 	}
 	return d.stage == tidying && (k == short || k == none)
 }
@@ -170,7 +189,7 @@ func (d *dialogue) cleanUpTime(m moment) time.Duration {
 	switch {
 	case m.passed >= m.last || !d.cleansUp(short):
 		return 0
-	case d.cleansUp(toggles) && d.restores:
+	case d.stage == finished && d.restores:
 		return restoreTime
 	}
 	return tidyTime

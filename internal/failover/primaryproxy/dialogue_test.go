@@ -218,10 +218,14 @@ func TestShortRead(t *testing.T) {
 func TestPoolReset(t *testing.T) {
 	ping, reset := packet(0x0e, 1), packet(0x1f, 1)
 	names := query("SET NAMES 'utf8mb4' COLLATE 'utf8mb4_0900_ai_ci'")
+	mode := query("SET @@session.sql_mode = 'ONLY_FULL_GROUP_BY,STRICT_TRANS_TABLES,NO_ZERO_IN_DATE,NO_ZERO_DATE," +
+		"ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION'")
 	for _, k := range []*talk{{now: time.Minute}, overTLS(emptyCertificate)} {
-		for range 2 {
-			k.run(longInsert, "COMMIT")
-			for i, request := range [][]byte{ping, reset, names, query("SET @@session.autocommit = OFF"), ping} {
+		for _, off := range []string{manual, "SET @@session.autocommit = OFF"} { // with and without its C extension
+			k.exchange(k.wrap(ping), k.wrap(okWith(0)))
+			k.exchange(k.wrap(query(longInsert)), k.wrap(okWith(wire.StatusInTransaction)))
+			k.run("COMMIT")
+			for i, request := range [][]byte{ping, reset, names, query(off), mode, ping} {
 				if !k.passes(k.wrap(request)) || k.patience() == 0 {
 					t.Errorf("overhead %d: request %d of the clean-up does not pass", k.overhead, i)
 				}
@@ -232,7 +236,7 @@ func TestPoolReset(t *testing.T) {
 			}
 		}
 		k.run(longInsert, "COMMIT")
-		if k.now += tidyTime; k.passes(k.wrap(ping)) {
+		if k.now += restoreTime; k.passes(k.wrap(ping)) {
 			t.Errorf("overhead %d: the check of an idle connection passes", k.overhead)
 		}
 	}
