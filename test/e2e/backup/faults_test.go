@@ -72,7 +72,8 @@ func TestFaults(t *testing.T) {
 func (s *site) resumed(archive string) string {
 	s.run(1, nil, "backup", "create", "--from", s.source.Addr(), "--user", "nobody", "--password-file", s.login[3])
 	list, err := rig.Command(s.Context(), s.T, append([]string{"backup", "list"}, s.archive...)...).Output()
-	if err != nil || bytes.Contains(list, []byte("unfinished")) || !bytes.Contains(list, []byte("a backup failed at")) {
+	failed := "a backup of " + s.source.Addr() + " failed at"
+	if err != nil || bytes.Contains(list, []byte("unfinished")) || !bytes.Contains(list, []byte(failed)) {
 		s.Fatalf("after a refused backup: %v: %s", err, list)
 	}
 	s.must(os.RemoveAll(archive + "/backups"))
