@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -221,7 +222,7 @@ func (p *shop) play() {
 		}
 	}()
 	p.old, p.rowOf = shopRows{}, map[place]int{}
-	p.try("USE " + p.schema + "; DELETE FROM posts; DELETE FROM users")
+	p.try("USE " + p.schema + "; DELETE FROM posts; DELETE FROM users; DROP TABLE IF EXISTS kingbus_undo")
 	for _, table := range []string{"users", "users", "users", "posts"} {
 		p.try(strings.ReplaceAll(p.statement(0, table)+";"+p.statement(0, table)+";"+p.statement(0, table),
 			"INSERT", "INSERT IGNORE"))
@@ -307,12 +308,23 @@ func (p *shop) runScript(c client, script string, undone shopRows) result {
 		if committed || slices.Equal(c.options, option) {
 			p.Fatalf("the script with %q ended with %v", c.options, r)
 		}
-		if strings.Contains(r.output, "NOTHING IS CHANGED") {
-			output = "" // a row that this run has skipped may have no conflict in the next one
-		}
+		output = p.committedSkips(output, strings.Contains(r.output, "ONLY EARLIER BATCHES"))
 		c.options = option
 		p.counts["further runs with @kingbus_leave"]++
 	}
+}
+
+var skippedLine = regexp.MustCompile(`(?m)^skipped\t.*\n`)
+
+// committedSkips returns the lines of the changes that committed batches have skipped. What a script has skipped in
+// a transaction that it then rolled back may have no conflict in the next run.
+func (p *shop) committedSkips(output string, batches bool) string {
+	if !batches {
+		return ""
+	}
+	n, err := strconv.Atoi(query(p.T, p.on, "SELECT IFNULL(SUM(skipped), 0) FROM kingbus_undo WHERE batches > 0")[0][0])
+	must(p.T, err)
+	return strings.Join(skippedLine.FindAllString(output, n), "")
 }
 
 // checkRows checks the rule. A script that has committed must also have printed each row that it has not undone.
