@@ -52,14 +52,14 @@ func TestLeaveEnd(t *testing.T) {
 		steps []string
 		warns bool
 	}{
-		"connected":      {View{Archive: true, Format: now, Connected: true}, []string{stop + ", and", final}, false},
-		"stopped late":   {View{Archive: true, Format: now, Stopped: true, Executed: all}, []string{stop, final}, false},
-		"stopped early":  {View{Archive: true, Format: now, Stopped: true}, nil, true},
-		"no link":        {View{Archive: true, Format: now}, []string{stop}, true},
-		"held":           {View{Archive: true, Format: now - 1, Connected: true}, []string{stop}, true},
-		"no archive":     {View{Format: now, Connected: true}, []string{stop}, false},
-		"interrupted":    {View{Archive: true, Format: now, Stopped: true, Left: true}, []string{final}, false},
-		"done":           {View{Archive: true, Format: now, Stopped: true, Left: true, ArchiveFinal: true}, nil, false},
+		"connected":   {View{Archive: true, Format: now, Connected: true}, []string{stop + ", and", final}, false},
+		"stopped":     {View{Archive: true, Format: now, Stopped: true, Executed: all}, []string{stop, final}, false},
+		"cut short":   {View{Archive: true, Format: now, Stopped: true}, nil, true},
+		"no link":     {View{Archive: true, Format: now}, []string{stop}, true},
+		"held":        {View{Archive: true, Format: now - 1, Connected: true}, []string{stop}, true},
+		"no archive":  {View{Format: now, Connected: true}, []string{stop}, false},
+		"interrupted": {View{Archive: true, Format: now, Stopped: true, Left: true}, []string{final}, false},
+		"done":        {View{Archive: true, Format: now, Stopped: true, Left: true, ArchiveFinal: true}, nil, false},
 	} {
 		source := new(server)
 		source.Name, source.Executed = "db1", all

@@ -11,14 +11,19 @@ import (
 )
 
 func TestFailedTest(t *testing.T) {
-	all := []backups.Backup{{Tests: []backups.Result{
-		{Restored: "a", Backup: "b", Ended: time.Unix(1, 0), Failure: "tables differ"},
-		{Restored: "b", Backup: "c", Ended: time.Unix(2, 0)},
-		{Restored: "c", Backup: "d", Ended: time.Unix(3, 0), Failure: "tables differ"},
-	}}, {
-		Manifest: backups.Manifest{ID: "staging", Server: backups.Server{Role: backups.RoleForeign}},
-		Tests:    []backups.Result{{Restored: "b", Backup: "staging", Ended: time.Unix(4, 0), Failure: "tables differ"}},
-	}}
+	all := []backups.Backup{
+		{Tests: []backups.Result{
+			{Restored: "a", Backup: "b", Ended: time.Unix(1, 0), Failure: "tables differ"},
+			{Restored: "b", Backup: "c", Ended: time.Unix(2, 0)},
+			{Restored: "c", Backup: "d", Ended: time.Unix(3, 0), Failure: "tables differ"},
+		}},
+		{
+			Manifest: backups.Manifest{ID: "staging", Server: backups.Server{Role: backups.RoleForeign}},
+			Tests: []backups.Result{
+				{Restored: "b", Backup: "staging", Ended: time.Unix(4, 0), Failure: "tables differ"},
+			},
+		},
+	}
 	for id, want := range map[string]int{"a": 1, "b": 0, "c": 1, "c2": 1, "d": 1, "e": 0, "staging": 1, "untested": 0} {
 		if got := failedTest(all, id); len(got) != want {
 			t.Errorf("%s: got %q, want %d warnings", id, got, want)

@@ -16,7 +16,8 @@ func explainShort(f *facts, s standing, refusal error) {
 	p.Reason = fmt.Sprintf("the source's binlog ends before %s, as after a power loss without sync_binlog = 1; %s",
 		s.at, p.Reason)
 	p.PowerLoss = true
-	if i := f.index(s.at.File); i >= 0 && i < len(f.files)-1 { // the newest file has begun since, and only has that name
+	// The newest file has begun since, and can have only the name of the stream's file.
+	if i := f.index(s.at.File); i >= 0 && i < len(f.files)-1 {
 		p.Cut = s.at.Pos - f.files[i].size
 	}
 	p.Action = "after a power loss, `kingbus source failover --force` keeps all stored commits. " +
