@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -40,17 +41,23 @@ type installed struct {
 	updated     int    // pods that a rollout has replaced
 	data        string // of the ConfigMap
 	env         string // the name of a variable of the pods
+	cpu         string // their request, if they have one
 }
 
 func (r installed) objects() objects {
+	resources := "{}"
+	if r.cpu != "" {
+		resources = fmt.Sprintf(`{"requests": {"cpu": %q}}`, r.cpu)
+	}
 	return objects{
 		core + "configmaps/shop": `{"apiVersion": "v1", "kind": "ConfigMap", "data": {` + r.data + `}}`,
 		apps + "statefulsets/shop": fmt.Sprintf(`{"apiVersion": "apps/v1", "kind": "StatefulSet",
 			"status": {"readyReplicas": %d, "updatedReplicas": %d},
 			"spec": {"replicas": %d,
-				"template": {"spec": {"containers": [{"image": "kingbus:latest", "env": [{"name": %q}]}]}},
+				"template": {"spec": {"containers": [
+					{"name": "kingbus", "image": "kingbus:latest", "env": [{"name": %q}], "resources": %s}]}},
 				"volumeClaimTemplates": [{"spec": {"resources": {"requests": {"storage": "20Gi"}}}}]}}`,
-			r.ready, r.updated, r.pods, r.env),
+			r.ready, r.updated, r.pods, r.env, resources),
 	}
 }
 
@@ -129,6 +136,37 @@ func chartExisting(t *testing.T, helm string) {
 			t.Errorf("%s: want the refusal %q: %v\n%s", name, tc.refuse, err, out)
 		case strings.Contains(out, "KINGBUS_RETAIN_SIZE") != (tc.limit != "") || !strings.Contains(out, tc.limit):
 			t.Errorf("%s: want the limit %q:\n%s", name, tc.limit, out)
+		}
+	}
+}
+
+// chartCPU checks that an upgrade keeps the CPU request of a release, unless the values have another one.
+func chartCPU(t *testing.T, helm string) {
+	release := func(cpu string) objects { return installed{pods: 3, ready: 3, cpu: cpu}.objects() }
+	orphans := installed{data: `"cpu-request": "100m"`}.objects()
+	delete(orphans, apps+"statefulsets/shop")
+	request := regexp.MustCompile(`requests:\n\s+cpu: "?([^"\s]*)`)
+	for name, tc := range map[string]struct {
+		existing  objects
+		set, want string
+	}{
+		"new":                 {nil, "replicas=3", "500m"},
+		"new without one":     {nil, "resources.requests.cpu=null", ""},
+		"an older default":    {release("100m"), "replicas=3", "100m"},
+		"other resources":     {release("100m"), "resources.requests.memory=1Gi", "100m"},
+		"no request":          {release(""), "replicas=3", ""},
+		"raised":              {release("100m"), "resources.requests.cpu=2", "2"},
+		"removed":             {release("100m"), "resources.requests.cpu=null", ""},
+		"a lower limit":       {release("500m"), "resources.limits.cpu=250m", "250m"},
+		"with larger volumes": {orphans, "storage.size=40Gi", "100m"},
+	} {
+		out, err := renderIn(t, helm, tc.existing, "packaging/chart", "--set", tc.set)
+		got := ""
+		if found := request.FindStringSubmatch(out); found != nil {
+			got = found[1]
+		}
+		if err != nil || got != tc.want || !strings.Contains(out, fmt.Sprintf("cpu-request: %q", tc.want)) {
+			t.Errorf("%s: the request is %q, want %q: %v\n%s", name, got, tc.want, err, out)
 		}
 	}
 }

@@ -28,6 +28,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
 data:
   initial-cluster: kingbus-0=kingbus-0.kingbus-nodes:8407,kingbus-1=kingbus-1.kingbus-nodes:8407,kingbus-2=kingbus-2.kingbus-nodes:8407
+  cpu-request: "500m"
 ---
 # Source: kingbus/templates/services.yaml
 # Clients of the binlog. Only nodes that are ready get connections.

@@ -158,6 +158,7 @@ func TestChart(t *testing.T) {
 	t.Run("values", func(t *testing.T) { chartValues(t, helm) })
 	t.Run("zones", func(t *testing.T) { chartZones(t, helm) })
 	t.Run("existing", func(t *testing.T) { chartExisting(t, helm) })
+	t.Run("cpu", func(t *testing.T) { chartCPU(t, helm) })
 	t.Run("released", func(t *testing.T) { chartReleased(t, helm) })
 }
 

@@ -62,18 +62,15 @@ func chartReleased(t *testing.T, helm string) {
 	} {
 		chart := chartWith(t, "testdata/values-"+commit+".yaml")
 		known := contentOf(t, "../cmd/kingbus/testdata/surface/"+commit+".txt")
-		existing := installed{pods: 3, ready: 3, env: env}.objects()
+		cpu := regexp.MustCompile(`cpu: (\d+m)`).FindStringSubmatch(contentOf(t, "testdata/values-"+commit+".yaml"))[1]
+		existing := installed{pods: 3, ready: 3, env: env, cpu: cpu}.objects()
 		for _, set := range []string{
 			"replicas=3",
 			"settings.source=mysql://u@db1,tlsSecret=tls,monitoring=true,updateStrategy=OnDelete,runAs.user=7," +
 				"storage.retainHalf=true,settings.archive=s3://b,backup.enabled=true,backup.image=i," +
 				"backup.from={db1},primary.enabled=true,spreadZones=true",
 		} {
-			kept := ",resources.requests.cpu=100m" // the default up to 0.7.0
-			if commit == "58629754" {
-				kept = ""
-			}
-			want, err := renderIn(t, helm, existing, current, "--is-upgrade", "--set", set+kept)
+			want, err := renderIn(t, helm, existing, current, "--is-upgrade", "--set", set)
 			if err != nil {
 				t.Fatalf("%v\n%s", err, want)
 			}

@@ -34,8 +34,9 @@ storage:
 
 # kingbus uses up to 80 % of the memory limit. On a busy machine, pods share the CPU in proportion to their
 # requests, and each commit waits for the nodes. So request more than they use, and set no limit for the CPU.
+# Without requests.cpu, a new release requests 500m, and an existing one keeps its request.
 resources:
-  requests: {cpu: 500m, memory: 512Mi}
+  requests: {memory: 512Mi}
   limits: {memory: 1Gi}
 
 # For replicas, mysqlbinlog and CDC clients. kingbus gives managed servers the name of this service. For

@@ -70,3 +70,17 @@ may get volumes that have more binlog. The ConfigMap remembers the limit, which 
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{- /*
+The CPU request of a node if the values have none, or "". An existing release keeps its request, because a pod with
+a higher one may find no room. The ConfigMap remembers it while the StatefulSet is replaced for larger volumes.
+*/ -}}
+{{- define "kingbus.defaultCPU" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- range .spec.template.spec.containers }}
+{{- if eq (.name | default "") "kingbus" }}{{ dig "resources" "requests" "cpu" "" . }}{{ end }}
+{{- end }}
+{{- else }}
+{{- dig "data" "cpu-request" "500m" (lookup "v1" "ConfigMap" .Release.Namespace .Release.Name) }}
+{{- end }}
+{{- end }}

@@ -34,6 +34,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- /* The resources of a node. Kubernetes refuses a request above the limit, so a low CPU limit lowers the request. */ -}}
 {{- define "kingbus.resources" -}}
 {{- $all := deepCopy (.Values.resources | default dict) }}
+{{- if kindIs "map" $all.requests }}
+{{- if not (hasKey $all.requests "cpu") }}
+{{- $_ := set $all.requests "cpu" (include "kingbus.defaultCPU" .) }}
+{{- end }}
+{{- if has (toString $all.requests.cpu) (list "" "<nil>") }}
+{{- $_ := unset $all.requests "cpu" }}
+{{- end }}
+{{- end }}
 {{- with ($all.limits).cpu }}
 {{- if gt (include "kingbus.millicores" (($all.requests).cpu | default 0) | int) (include "kingbus.millicores" . | int) }}
 {{- $_ := set $all.requests "cpu" . }}

@@ -8,6 +8,7 @@ metadata:
   labels: {{- include "kingbus.labels" . | nindent 4 }}
 data:
   initial-cluster: {{ include "kingbus.initial" . }}
+  cpu-request: {{ dig "requests" "cpu" "" (include "kingbus.resources" . | fromYaml) | toString | quote }}
   {{- if include "kingbus.retainSize" . }}
   retain-size: half of storage.size
   {{- end }}
