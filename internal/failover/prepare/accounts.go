@@ -69,7 +69,8 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 	}
 	all := []account{own}
 	if p.opts.Backup.User != "" && s.Manageable() {
-		all = append(all, account{Login: p.opts.Backup, global: s.BackupGrants(), where: "--backup-password-file"})
+		global := s.BackupGrants() + ", " + instance.CompareGrants
+		all = append(all, account{Login: p.opts.Backup, global: global, where: "--backup-password-file"})
 	}
 	if p.opts.Reads.User == "" {
 		return all
@@ -142,6 +143,7 @@ func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
 		}
 		if expires {
 			s.accounts = append(s.accounts, "ALTER USER IF EXISTS "+name+neverExpires)
+			p.needsAccounts = true
 		}
 		switch {
 		case err != nil:
@@ -161,7 +163,10 @@ func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
 		if err != nil {
 			return err
 		}
-		s.accounts = append(s.accounts, a.statements(name, p.source().tls && s.tls && !p.opts.Plaintext)...)
+		statements := a.statements(name, p.source().tls && s.tls && !p.opts.Plaintext)
+		onlyCompares := a.User == p.opts.Backup.User && a.global == instance.CompareGrants
+		p.needsAccounts = p.needsAccounts || len(statements) > 0 && !onlyCompares
+		s.accounts = append(s.accounts, statements...)
 	}
 	return nil
 }
@@ -243,6 +248,11 @@ func (p *Plan) planAccounts() {
 	src, what := p.source(), "create the accounts of kingbus, or complete them"
 	if p.grantsRewind(src) {
 		what += "; for rewinds, " + p.opts.Account.User + " may read and change all rows"
+	}
+	if !p.needsAccounts {
+		what = "let " + p.opts.Backup.User + " read all rows, for `kingbus server compare`"
+		before := len(p.Steps)
+		defer func() { p.optional = len(p.Steps) - before }()
 	}
 	waits := p.commitsWait(src)
 	logged := !waits && src.Channel == nil // with a channel, it would be an errant transaction

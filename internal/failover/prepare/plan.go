@@ -33,6 +33,9 @@ type Plan struct {
 	exempt  bool      // the account of the link skips init_connect
 	partial bool      // some managed servers are not among servers
 	owes    bool      // a warning names work that is left
+
+	needsAccounts bool // an account lacks more than the privileges for comparisons
+	optional      int  // the number of steps that only grant those privileges
 }
 
 // Step is one change of a server or of the cluster, or a wait.
@@ -185,6 +188,9 @@ func (p *Plan) owe(format string, args ...any) {
 
 // LeavesWork reports whether the operator has more to do after the steps.
 func (p *Plan) LeavesWork() bool { return p.owes || len(p.Left) > 0 }
+
+// OnlyOptional reports whether the servers are prepared even without the steps.
+func (p *Plan) OnlyOptional() bool { return len(p.Steps) == p.optional }
 
 // controls reports whether the plan changes the replication of a server.
 func (p *Plan) controls(s *server) bool {

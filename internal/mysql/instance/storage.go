@@ -20,6 +20,9 @@ func (s State) BackupGrants() string {
 	return "BACKUP_ADMIN, PROCESS, REFERENCES, REPLICATION CLIENT"
 }
 
+// CompareGrants are the privileges that a comparison of rows needs beside BackupGrants. A backup works without them.
+const CompareGrants = "SELECT"
+
 // Storage describes the files of InnoDB.
 type Storage struct {
 	// Tablespaces is their number, and Bytes their size.

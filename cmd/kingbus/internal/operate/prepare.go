@@ -240,6 +240,10 @@ func (r *preparation) run(ctx context.Context) (err error) {
 		r.plan.Reveal()
 		return r.out.Result(r.plan, planSQL(r.plan))
 	}
+	if len(r.plan.Steps) > 0 && r.plan.OnlyOptional() && !r.yes && !cli.IsTerminal(r.p.Stdin) {
+		fmt.Fprintf(r.p.Stderr, "note: with --yes, this command would also %s\n", cli.Printable(r.plan.Steps[0].What))
+		r.plan.Steps = r.plan.Steps[:0]
+	}
 	if len(r.plan.Steps) > 0 {
 		if err := r.apply(ctx); err != nil {
 			return err
