@@ -3,7 +3,9 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"maps"
 	"os"
+	"slices"
 	"testing"
 
 	"kingbus/cmd/kingbus/internal/cli"
@@ -54,4 +56,37 @@ func TestInitReplacesPackagedSettings(t *testing.T) {
 		t.Fatalf("%v: %+v", err, r)
 	}
 	m.expect(m.run("", "config", "check", m.path("kingbus.yaml")), 0, "is fine")
+}
+
+// TestInitProduction: the flags of the operator win, and a refusal writes nothing.
+func TestInitProduction(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, "k1")
+	flags := []string{"--production", "--archive", "file://" + t.TempDir(), "--primary-listen", "127.0.0.1:1"}
+	refused := func(text string, more ...string) {
+		t.Helper()
+		m.refused("", cli.ExitUsage, text, slices.Concat([]string{"init"}, flags, more)...)
+	}
+	refused("needs --primary-networks")
+	refused("needs --primary-networks", "--primary-networks", " ,")
+	refused("needs --archive", "--archive=")
+	refused("other than root", "--archive-gid=0")
+	flags = append(flags, "--primary-listen=")
+	refused("is no IP address", "--primary-networks", "app1")
+	used := t.TempDir()
+	if err := os.Mkdir(used+"/cluster", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	refused("is not empty", "--archive", "file://"+used)
+
+	flags = append(flags, "--json", "--failover-limit=5", "--inject-empty=false", "--primary-networks=10.0.1.0/24")
+	r := m.run("", m.args(append([]string{"init"}, flags...)...)...)
+	want := map[string]string{
+		"failover": "auto", "failover-limit": "5", "rejoin": "rewind", "inject-empty": "false",
+		"archive-retain-age": "14d", "primary-listen": "none", "primary-networks": "10.0.1.0/24",
+	}
+	var got setup.Result
+	if err := json.Unmarshal([]byte(r.stdout), &got); err != nil || !maps.Equal(got.Chosen, want) {
+		t.Fatalf("%v: %+v", err, r)
+	}
 }

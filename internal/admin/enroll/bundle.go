@@ -32,6 +32,8 @@ type Bundle struct {
 	RetainSize uint64 `json:"retain_size,omitempty"`
 	// Encrypted means that the node encrypts its data. Its key is never in the bundle.
 	Encrypted bool `json:"encrypted,omitempty"`
+	// ArchiveGID is the number of the group kingbus-archive, if the archive is a directory and the node has that group.
+	ArchiveGID int `json:"archive_gid,omitempty"`
 }
 
 // ReadsUser is the account for forwarded reads in a new Bundle.
@@ -116,6 +118,9 @@ func BundleOf(cfg *config.Config, getenv func(string) string) (Bundle, error) {
 		default:
 			b.Settings[s.Key] = value
 		}
+	}
+	if ArchiveDir(cfg.Archive.URL) != "" { // the directory itself is not asked, because its mount may hang
+		b.ArchiveGID = LocalGID()
 	}
 	// A login with a session token ends soon, so a copy would not last.
 	if strings.HasPrefix(cfg.Archive.URL, "s3:") && getenv("AWS_SESSION_TOKEN") == "" {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -76,7 +75,7 @@ func isHost(name string) bool {
 	if ip := net.ParseIP(name); ip != nil {
 		return !ip.IsUnspecified()
 	}
-	return HostRE.MatchString(name)
+	return cli.HostRE.MatchString(name)
 }
 
 // spelledHosts returns each name and address once, in one spelling.
@@ -100,7 +99,7 @@ func nodeHosts(cfg *config.Config) (hosts []string) {
 		}
 	}
 	hostname, _ := os.Hostname() // OwnNames leaves "" out
-	return append(hosts, OwnNames(hostname)...)
+	return append(hosts, cli.OwnNames(hostname)...)
 }
 
 // reissue changes the names of the node's certificates, except those of the operator.
@@ -138,22 +137,4 @@ func reissue(cfg *config.Config, add, remove []string, dry bool) (done []Reissue
 		return nil, fmt.Errorf("%w. %s", keys.ErrNotIssued, own)
 	}
 	return done, nil
-}
-
-// HostRE matches the names that a certificate can have.
-var HostRE = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_][A-Za-z0-9_.-]{0,250}$`)
-
-// OwnNames returns the names and addresses of this machine.
-func OwnNames(hostname string) []string {
-	var names []string
-	if HostRE.MatchString(hostname) {
-		names = append(names, hostname)
-	}
-	addresses, _ := net.InterfaceAddrs() // after an error, the certificate has only names
-	for _, a := range addresses {
-		if network, ok := a.(*net.IPNet); ok && network.IP.IsGlobalUnicast() {
-			names = append(names, network.IP.String())
-		}
-	}
-	return append(names, "localhost", "127.0.0.1", "::1")
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -24,13 +23,17 @@ import (
 )
 
 // commonSettings are the flags of init that become settings of all nodes.
-var commonSettings = []string{"archive", "archive-retain-age", "failover", "retain-size", "retain-age", "source-tls"}
+var commonSettings = []string{
+	"archive", "archive-retain-age", "failover", "failover-limit", "rejoin", "inject-empty", "primary-networks",
+	"retain-size", "retain-age", "source-tls",
+}
 
 // initializer runs `kingbus init`.
 type initializer struct {
 	*setup
-	reads  bool
-	source firstSource
+	reads, production bool
+	archiveGID        int
+	source            firstSource
 	// answers reads from the terminal. It is nil if there is none.
 	answers *bufio.Reader
 }
@@ -44,6 +47,12 @@ use TLS, and the stored binlog may take half of the free disk space. kingbus rem
 key that it first sees at the source (your primary), and refuses another one later. The node
 nearest to the source becomes the leader, which replicates from it, so that commits are fast.
 
+With --production, the cluster recovers from common incidents by itself: failover=auto,
+rejoin=rewind, failover-limit=3 and inject-empty. The archive keeps 14 days, and each node forwards
+applications from port 6446. Your own flags override these choices. You must name the archive,
+and the networks of the applications. The command also gives an empty archive directory to the
+group kingbus-archive, which ` + "`kingbus join`" + ` then creates on the other machines.
+
 The command never overwrites an installation. If it is interrupted, run it again. Do not use it
 to replace a lost node, because it would create a second cluster. Use ` + "`kingbus join`" + ` for that.`
 
@@ -53,18 +62,27 @@ func initCommand(p cli.Process) *cobra.Command {
 		Short: "Begin a cluster on this machine: settings, CA, certificates and secrets",
 		Long:  initHelp,
 		Example: `  kingbus init
+  kingbus init --production --archive file:///srv/archive --primary-networks 10.0.1.0/24
   kingbus init --archive s3://backups/kingbus?region=eu-central-1 --reads --failover auto
   kingbus init --source mysql://repl@db1:3306 --source-password-file source.pw`,
 		Args: cobra.NoArgs,
 	}
 	in := &initializer{}
 	f := cmd.Flags()
+	f.BoolVar(&in.production, "production", false, "choose the settings for production, and prepare the archive")
 	f.String("archive", "", "`URL` of the archive: s3://BUCKET/PREFIX?region=NAME, or file:///DIR for a directory "+
 		"that all nodes share. It is encrypted, so keep a copy of the new file archive.key")
 	f.String("archive-retain-age", "", "`DURATION` for which the archive keeps the binlog (default: no limit)")
+	f.IntVar(&in.archiveGID, "archive-gid", 0, "`NUMBER` for the group of the archive's directory, with --production; "+
+		"it must be free on all machines (default: 2500)")
 	f.BoolVar(&in.reads, "reads", false, "forward reads of tables to the source, as CDC tools need it")
 	f.String("failover", "", "`MODE` for a lost source: with off, you start the failover; with auto, kingbus "+
 		"does; with follow, another tool does, and kingbus finds the new source (default: off)")
+	f.String("failover-limit", "", "largest `NUMBER` of automatic failovers in an hour (default: 1)")
+	f.String("rejoin", "", "`MODE` for a former source that returns: off, clean, rewind or rebuild (default: off)")
+	f.Bool("inject-empty", false, "commit an empty transaction at the source for each harmless errant transaction")
+	f.String("primary-networks", "", "`NETWORKS` that may connect to --primary-listen, like 10.0.1.0/24, or all "+
+		"(default: all; --production asks)")
 	f.String("retain-size", "", "`SIZE` of the binlog to keep (default: half of the free disk space)")
 	f.String("retain-age", "", "`DURATION` for which to keep the binlog (default: no limit)")
 	f.String("notify-url-file", "", "`FILE` with the URL of a webhook for notifications; all nodes get a copy")
@@ -81,28 +99,29 @@ func initCommand(p cli.Process) *cobra.Command {
 		if cli.IsTerminal(p.Stdin) && !*in.out.AsJSON {
 			in.answers = bufio.NewReader(p.Stdin)
 		}
-		return in.explain(in.run(cmd.Context()))
+		return in.Explain(in.run(cmd.Context()))
 	}
 	return cmd
 }
 
 func (in *initializer) run(ctx context.Context) error {
-	if err := in.inspect(); err != nil {
+	if err := in.Inspect(); err != nil {
 		return err
 	}
-	if !in.progress.Installed {
+	if !in.Progress.Installed {
 		if err := in.install(ctx); err != nil {
 			return err
 		}
 	}
-	cfg, c, err := in.start(ctx, func(group api.Cluster) bool { return group.LeaderID != 0 })
+	cfg, c, err := in.Start(ctx, func(group api.Cluster) bool { return group.LeaderID != 0 })
 	if err != nil {
 		return cli.Again(err)
 	}
+	in.noteChosen(cfg)
 	if c == nil {
 		return in.finish(cfg, false, "", nil)
 	}
-	if err := in.machine.Founded(); err != nil {
+	if err := in.Machine.Founded(); err != nil {
 		return cli.Again(err)
 	}
 	if err := in.follow(ctx, c, cfg); err != nil {
@@ -113,18 +132,24 @@ func (in *initializer) run(ctx context.Context) error {
 
 // install checks everything that it can before it writes the first file.
 func (in *initializer) install(ctx context.Context) error {
+	if err := in.choose(); err != nil {
+		return err
+	}
 	if err := in.interview(); err != nil {
 		return err
 	}
-	local, err := in.local()
+	settings, err := in.common()
 	if err != nil {
 		return err
 	}
-	free, err := vfs.FreeSpace(in.dataDir)
+	local, err := in.Local()
 	if err != nil {
 		return err
 	}
-	settings := in.flagTexts(commonSettings...)
+	free, err := vfs.FreeSpace(in.DataDir)
+	if err != nil {
+		return err
+	}
 	if settings["retain-size"] == "" {
 		settings["retain-size"] = enroll.RetainSize(free)
 	}
@@ -136,13 +161,8 @@ func (in *initializer) install(ctx context.Context) error {
 	if err != nil {
 		return cli.WithCode(cli.ExitUsage, err)
 	}
-	if err := in.checkVisible("--archive", enroll.ArchiveDir(cfg.Archive.URL)); err != nil {
+	if err := in.CheckVisible("--archive", enroll.ArchiveDir(cfg.Archive.URL)); err != nil {
 		return err
-	}
-	for key, text := range in.flagTexts(commonSettings...) {
-		if d, is := variable.Lookup(key); is && d.Doubt(text) != "" {
-			return cli.UsageError("%s", d.Doubt(text))
-		}
 	}
 	if err := in.checkSource(ctx, cfg); err != nil {
 		return err
@@ -154,31 +174,48 @@ func (in *initializer) install(ctx context.Context) error {
 	if err := in.copyURLs(bundle.Files); err != nil {
 		return cli.WithCode(cli.ExitUsage, err)
 	}
-	if in.encrypts() { // `server prepare` stores a password in the cluster
+	if in.Encrypts() { // `server prepare` stores a password in the cluster
 		delete(bundle.Files, "reads-password-file")
 	}
 	bundle.RetainSize = cfg.Variables.Retention.Bytes
-	in.warn(bundle.Warnings(free)...)
-	in.warn(in.machine.ArchiveWarnings(cfg.Archive.URL)...)
-	in.warnOfUsedArchive(enroll.ArchiveDir(cfg.Archive.URL))
-	undo, err := in.machine.Begin(in.progress)
+	in.Warn(bundle.Warnings(free)...)
+	if err := in.prepareArchive(ctx, enroll.ArchiveDir(cfg.Archive.URL)); err != nil {
+		return err
+	}
+	in.Warn(in.Machine.ArchiveWarnings(cfg.Archive.URL)...)
+	undo, err := in.Machine.Begin(in.Progress)
 	if err != nil {
 		return err
 	}
-	if err := in.machine.Install(bundle, local, time.Now()); err != nil {
+	if err := in.Machine.Install(bundle, local, time.Now()); err != nil {
 		return errors.Join(err, undo())
 	}
 	return nil
 }
 
-// warnOfUsedArchive warns if the directory of the archive has files. It does not refuse, because
-// `kingbus recover` may follow.
-func (in *initializer) warnOfUsedArchive(dir string) {
-	found, _ := os.ReadDir(dir) // there may be no directory, or only the service may read it
-	if slices.ContainsFunc(found, func(f os.DirEntry) bool { return f.Name() != "lost+found" }) {
-		in.warn(dir + " is not empty, and a new cluster needs an empty archive. If the cluster of that archive " +
-			"still runs, use `kingbus join`. If all its nodes are lost, use `kingbus recover --from-archive`")
+// common returns the settings of all nodes that the flags name.
+func (in *initializer) common() (map[string]string, error) {
+	settings := in.FlagTexts(commonSettings...)
+	if in.production && settings["archive"] == "" {
+		return nil, cli.UsageError("--production needs --archive: file:///DIR for a directory that all nodes mount, " +
+			"or s3://BUCKET/PREFIX?region=NAME")
 	}
+	if in.asksForNetworks() && strings.Trim(input.Unquote(settings["primary-networks"]), ", ") == "" {
+		return nil, cli.UsageError("--production needs --primary-networks: the networks of your applications, like " +
+			"10.0.1.0/24, or all. MySQL sees each client as coming from a node, so its accounts keep no host out")
+	}
+	if input.Word(settings["primary-networks"]) == allNetworks {
+		delete(settings, "primary-networks")
+	}
+	if settings["inject-empty"] == "false" {
+		delete(settings, "inject-empty")
+	}
+	for key, text := range settings {
+		if d, is := variable.Lookup(key); is && d.Doubt(text) != "" {
+			return nil, cli.UsageError("%s", d.Doubt(text))
+		}
+	}
+	return settings, nil
 }
 
 // interview asks at a terminal for the flags that were not given.
@@ -196,31 +233,42 @@ func (in *initializer) interview() error {
 			return no, err
 		}
 	}
+	archiveQuestion := "Archive, as s3://BUCKET/PREFIX?region=NAME or file:///DIR"
+	if !in.production {
+		archiveQuestion += " [none]"
+	}
 	asIs := func(answer string) (string, error) { return answer, nil }
 	for _, q := range []struct {
 		flag, question string
 		value          func(answer string) (string, error)
 	}{
 		{"host", "Name or address at which nodes and clients reach this machine [" + hostname + "]", asIs},
-		{"archive", "Archive, as s3://BUCKET/PREFIX?region=NAME or file:///DIR [none]", func(a string) (string, error) {
-			if a == "none" {
+		{"archive", archiveQuestion, func(a string) (string, error) {
+			if a == "none" || a == "" {
+				if in.production {
+					return "", errors.New("--production needs an archive")
+				}
 				return "", nil
 			}
-			return a, cli.CheckArchiveAddress(in.cmd.Context(), a)
+			return a, cli.CheckArchiveAddress(in.Cmd.Context(), a)
 		}},
 		{"reads", "Will CDC tools such as Debezium connect? [y/N]", yesOrNo("true", "false")},
 		{"failover", "Fail over automatically when the source is lost? [y/N]", yesOrNo("auto", "")},
+		{"primary-networks", "Networks of the applications, like 10.0.1.0/24, or all", networksAnswer},
 	} {
-		for !in.cmd.Flags().Changed(q.flag) {
+		if q.flag == "primary-networks" && !in.asksForNetworks() {
+			continue
+		}
+		for !in.Cmd.Flags().Changed(q.flag) {
 			answer, err := in.ask(q.question)
 			if err != nil {
 				return err
 			}
 			if answer, err = q.value(answer); err == nil {
-				err = in.cmd.Flags().Set(q.flag, answer)
+				err = in.Cmd.Flags().Set(q.flag, answer)
 			}
 			if err != nil {
-				fmt.Fprintln(in.p.Stderr, err)
+				fmt.Fprintln(in.Process.Stderr, err)
 			}
 		}
 	}
@@ -231,7 +279,7 @@ func (in *initializer) interview() error {
 var errNoAnswer = errors.New("not confirmed; nothing was changed")
 
 func (in *initializer) ask(question string) (string, error) {
-	fmt.Fprintf(in.p.Stderr, "%s: ", question)
+	fmt.Fprintf(in.Process.Stderr, "%s: ", question)
 	answer, err := in.answers.ReadString('\n')
 	if err != nil {
 		return "", errNoAnswer
@@ -257,9 +305,9 @@ func (in *initializer) next(cfg *config.Config) []nextStep {
 	steps := []nextStep{
 		{
 			"Add two more machines. Install kingbus on each, and run this here",
-			in.command("node token") + " | ssh MACHINE " + operate.JoinLine(net.JoinHostPort(host, port)),
+			in.Command("node token") + " | ssh MACHINE " + operate.JoinLine(net.JoinHostPort(host, port)),
 		},
-		{"Then prepare the MySQL servers, the source first", in.command("server prepare HOST…")},
+		{"Then prepare the MySQL servers, the source first", in.Command("server prepare HOST…")},
 	}
 	if cfg.DataKey.Given() {
 		steps[0].Purpose += ", with the machine's --data-key-file or --data-key-command"
@@ -276,7 +324,7 @@ func (in *initializer) next(cfg *config.Config) []nextStep {
 // copyURLs adds the addresses for notifications to the files of a new cluster.
 func (in *initializer) copyURLs(files map[string][]byte) error {
 	for _, key := range config.URLKeys() {
-		flag := in.flagTexts(key + "-file")
+		flag := in.FlagTexts(key + "-file")
 		if flag[key+"-file"] == "" {
 			continue
 		}

@@ -33,10 +33,10 @@ func (in *initializer) checkSource(ctx context.Context, cfg *config.Config) erro
 	if err != nil {
 		return cli.UsageError("%w. Without an account, leave --source out: `kingbus server prepare` creates one", err)
 	}
-	if in.source.passwordFile == "" && !cli.IsTerminal(in.p.Stdin) {
+	if in.source.passwordFile == "" && !cli.IsTerminal(in.Process.Stdin) {
 		return cli.UsageError("--source needs --source-password-file FILE, or - for the standard input")
 	}
-	password, err := cli.ReadSecret(in.p, in.source.passwordFile)
+	password, err := cli.ReadSecret(in.Process, in.source.passwordFile)
 	if err != nil {
 		return err
 	}
@@ -56,14 +56,14 @@ func (in *initializer) checkSource(ctx context.Context, cfg *config.Config) erro
 func (in *initializer) warnOfOthers(ctx context.Context, conn *wire.Client, src config.Source) error {
 	list, err := conn.Query(ctx, "SHOW PROCESSLIST")
 	if err != nil {
-		in.warn(fmt.Sprintf("it is not known whether a kingbus follows %s already: %v", src.Addr(), err))
+		in.Warn(fmt.Sprintf("it is not known whether a kingbus follows %s already: %v", src.Addr(), err))
 		return nil
 	}
 	others := otherReaders(list.Rows, src.User)
 	if len(others) == 0 {
 		return nil
 	}
-	in.warn(fmt.Sprintf("%s may have a kingbus already: it sends its binlog to %s. To replace a node of that "+
+	in.Warn(fmt.Sprintf("%s may have a kingbus already: it sends its binlog to %s. To replace a node of that "+
 		"cluster, use `kingbus join`. A second cluster can acknowledge commits that the first one lacks",
 		src.Addr(), cli.Printable(strings.Join(others, ", "))))
 	if in.answers == nil {

@@ -40,9 +40,10 @@ You need a token, which ` + "`kingbus node token`" + ` prints on an existing nod
 it, or reads it from --token-file or the standard input. You cannot give it as an argument,
 because all users of a machine can see the arguments of a process.
 
-The machine gets the cluster's settings and secrets, and its own certificate. The command starts
-the service, and waits until the node has copied the binlog. The node is then a voter, which
-means that it counts towards the majority. If the command is interrupted, run it again.`
+The machine gets the cluster's settings and secrets, its own certificate, and the group that
+owns the archive's directory. The command starts the service, and waits until the node has copied
+the binlog. The node is then a voter, which means that it counts towards the majority. If the
+command is interrupted, run it again.`
 
 func joinCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
@@ -67,7 +68,7 @@ func joinCommand(p cli.Process) *cobra.Command {
 		if len(args) > 1 {
 			return cli.UsageError("give only one node: the form is `%s`", cmd.UseLine())
 		}
-		return j.explain(j.run(cmd.Context(), args[0]))
+		return j.Explain(j.run(cmd.Context(), args[0]))
 	}
 	return cmd
 }
@@ -79,15 +80,15 @@ func (j *joiner) run(ctx context.Context, address string) error {
 			cli.DefaultAdminPort)
 	}
 	j.base = "https://" + net.JoinHostPort(host, strconv.Itoa(int(port)))
-	if err := j.inspect(); err != nil {
+	if err := j.Inspect(); err != nil {
 		return err
 	}
-	if !j.progress.Installed {
+	if !j.Progress.Installed {
 		if err := j.install(ctx); err != nil {
 			return err
 		}
 	}
-	cfg, own, err := j.start(ctx, func(api.Cluster) bool { return true })
+	cfg, own, err := j.Start(ctx, func(api.Cluster) bool { return true })
 	if err != nil {
 		return cli.Again(err)
 	}
@@ -104,7 +105,7 @@ func (j *joiner) run(ctx context.Context, address string) error {
 			name := cli.Printable(m.Name)
 			next = append(
 				next,
-				nextStep{name + " is down. If it is lost for good, remove it", j.command("node remove " + name)},
+				nextStep{name + " is down. If it is lost for good, remove it", j.Command("node remove " + name)},
 			)
 		}
 	}
@@ -113,16 +114,16 @@ func (j *joiner) run(ctx context.Context, address string) error {
 
 // install checks everything that it can before it uses the token up.
 func (j *joiner) install(ctx context.Context) error {
-	local, err := j.local()
+	local, err := j.Local()
 	if err != nil {
 		return err
 	}
 	local.Join = true
-	free, err := vfs.FreeSpace(j.dataDir)
+	free, err := vfs.FreeSpace(j.DataDir)
 	if err != nil {
 		return err
 	}
-	token, err := operate.ReadJoinToken(j.p, j.tokenFile)
+	token, err := operate.ReadJoinToken(j.Process, j.tokenFile)
 	if err != nil {
 		return err
 	}
@@ -130,11 +131,11 @@ func (j *joiner) install(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	undo, err := j.machine.Begin(j.progress)
+	undo, err := j.Machine.Begin(j.Progress)
 	if err != nil {
 		return err
 	}
-	q := enroll.Request{Token: token.Reveal(), Name: local.Settings["node-name"], Claim: j.progress.Claim}
+	q := enroll.Request{Token: token.Reveal(), Name: local.Settings["node-name"], Claim: j.Progress.Claim}
 	bundle, err := api.OpRedeemJoinToken.Call(ctx, c.Client, q)
 	if api.HasCode(err, api.CodeUnauthorized, api.CodeConflict, api.CodeBadRequest) { // nothing has changed
 		return errors.Join(err, undo())
@@ -142,13 +143,30 @@ func (j *joiner) install(ctx context.Context) error {
 	if err != nil {
 		return cli.Again(err)
 	}
-	if bundle.Encrypted && !j.encrypts() {
+	if bundle.Encrypted && !j.Encrypts() {
 		return cli.UsageError("the cluster encrypts its data, so this node needs a key: add --data-key-file or " +
 			"--data-key-command. The token stays valid for this machine")
 	}
-	j.warn(bundle.Warnings(free)...)
-	j.warn(j.machine.ArchiveWarnings(bundle.Settings["archive"])...)
-	return cli.Again(j.machine.Install(bundle, local, time.Now()))
+	j.Warn(bundle.Warnings(free)...)
+	j.followGroup(ctx, bundle)
+	return cli.Again(j.Machine.Install(bundle, local, time.Now()))
+}
+
+// followGroup gives the node the group of the archive's directory. It only warns, because the token is used up, and
+// a node works without the archive until it leads.
+func (j *joiner) followGroup(ctx context.Context, b enroll.Bundle) {
+	if b.ArchiveGID != 0 {
+		if err := j.Machine.JoinGroup(ctx, b.ArchiveGID); err != nil {
+			j.Warn(err.Error() + ". Then restart the node")
+			return
+		}
+		dir := enroll.ArchiveDir(b.Settings["archive"])
+		if err := enroll.CheckMounted(dir); err != nil && enroll.SharedGID(dir) != b.ArchiveGID {
+			j.Warn(err.Error() + ", and restart the node")
+			return
+		}
+	}
+	j.Warn(j.Machine.ArchiveWarnings(b.Settings["archive"])...)
 }
 
 // pinnedClient returns a client that trusts only the CA that the token pins. It sends nothing secret before
@@ -192,13 +210,13 @@ func (j *joiner) add(ctx context.Context, cfg *config.Config) (api.Cluster, erro
 	if err != nil {
 		return api.Cluster{}, err
 	}
-	c := cli.ProvingClient(api.Config{URL: j.base, Token: token, TLS: trust}, j.progress.Claim)
+	c := cli.ProvingClient(api.Config{URL: j.base, Token: token, TLS: trust}, j.Progress.Claim)
 	node := api.NewNode{Name: cfg.Peers.Name, Address: cfg.Peers.Advertise}
 	if err := api.OpAddNode.Call(ctx, c.Client, node); err != nil {
 		return api.Cluster{}, fmt.Errorf("add %s, which the other nodes must reach at %s (peer-advertise): %w",
 			node.Name, node.Address, withoutAdvice(err, j.base))
 	}
-	if err := operate.AwaitAdded(ctx, c, node.Name, true, cli.TextTo(j.out.Steps()), j.p.Stderr); err != nil {
+	if err := operate.AwaitAdded(ctx, c, node.Name, true, cli.TextTo(j.out.Steps()), j.Process.Stderr); err != nil {
 		return api.Cluster{}, withoutAdvice(err, j.base)
 	}
 	return api.OpGetCluster.Call(ctx, c.Client)

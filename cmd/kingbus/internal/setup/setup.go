@@ -1,8 +1,8 @@
 // Package setup has the commands under "Set up" in `kingbus --help`. They make a machine a node, run that node,
 // show and change its settings, and finish an upgrade.
 //
-// It imports operate, because init and join do some of what `kingbus node` does: they make certificates, use
-// join tokens, and wait for a new node.
+// It imports operate, because init and join do some of what `kingbus node` does: they use join tokens, and
+// wait for a new node.
 package setup
 
 import (

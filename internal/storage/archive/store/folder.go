@@ -63,8 +63,10 @@ func (f *folder) explain(err error) error {
 			"archive's retention: %w",
 			f.dir, err)
 	case errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("the archive's directory %s is read-only: mount it so that it can be written. "+
-			"Under systemd, a node also needs ProtectSystem=full, and a backup ReadWritePaths=%[1]s: %[2]w", f.dir, err)
+		return fmt.Errorf("the archive's directory %s is read-only. Under systemd, a drop-in is probably missing: a "+
+			"node needs ProtectSystem=full in /etc/systemd/system/kingbus.service.d/archive.conf, and a backup "+
+			"ReadWritePaths=%[1]s in kingbus-backup.service.d (see docs/archive.md). Otherwise, mount it so that it "+
+			"can be written: %[2]w", f.dir, err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%s lacks permissions for the archive's directory %s: %s: %w",
 			userName(os.Geteuid()), f.dir, accessAdvice(f.dir), err)

@@ -1,4 +1,4 @@
-package setup
+package cli
 
 import (
 	"bytes"
@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 
-	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/enroll"
 	"kingbus/internal/base/input"
 	"kingbus/internal/settings/config"
@@ -23,8 +22,8 @@ import (
 // serviceAccount returns the account of the package's service, if that service reads the settings and this
 // process may set it up. Otherwise it returns nil.
 func serviceAccount(settings string) *enroll.Account {
-	if os.Geteuid() != 0 || filepath.Dir(settings) != filepath.Dir(cli.Packaged) ||
-		filepath.Ext(settings) != cli.InstanceExt {
+	if os.Geteuid() != 0 || filepath.Dir(settings) != filepath.Dir(Packaged) ||
+		filepath.Ext(settings) != InstanceExt {
 		return nil
 	}
 	u, err := user.Lookup("kingbus")
@@ -54,27 +53,27 @@ func unitOf(m enroll.Machine) string {
 	return strings.TrimSuffix("kingbus@"+m.Instance(), "@")
 }
 
-// checkVisible refuses a directory that the unit of the node would not see, if it has a unit.
-func (s *setup) checkVisible(flag, dir string) error {
-	if unitOf(s.machine) == "" {
+// CheckVisible refuses a directory that the unit of the node would not see, if it has a unit.
+func (s *Setup) CheckVisible(flag, dir string) error {
+	if unitOf(s.Machine) == "" {
 		return nil
 	}
-	return cmp.Or(checkVisible(flag, dir), checkVisible(flag, cli.Resolve(dir)))
+	return cmp.Or(checkVisible(flag, dir), checkVisible(flag, Resolve(dir)))
 }
 
 // checkVisible refuses a directory that ProtectHome or PrivateTmp hides. ReadWritePaths overrides neither.
 func checkVisible(flag, dir string) error {
 	for _, hidden := range []string{"/home", "/root", "/run/user", "/tmp", "/var/tmp"} {
 		if strings.HasPrefix(filepath.Clean(dir)+"/", hidden+"/") {
-			return cli.UsageError("%s: systemd hides %s from the service: choose another directory, "+
+			return UsageError("%s: systemd hides %s from the service: choose another directory, "+
 				"or bind-mount this one below /srv", flag, hidden)
 		}
 	}
 	return nil
 }
 
-// startCommand returns the command with which an operator starts a node.
-func startCommand(m enroll.Machine) string {
+// StartCommand returns the command with which an operator starts a node.
+func StartCommand(m enroll.Machine) string {
 	serve := "kingbus serve --config " + input.Shell(m.Settings)
 	switch unit := unitOf(m); {
 	case unit != "":
@@ -99,10 +98,10 @@ func startService(ctx context.Context, m enroll.Machine, cfg *config.Config, noS
 	if err := os.WriteFile(filepath.Join(dir, "directories.conf"), writableDirectories(cfg), 0o644); err != nil {
 		return false, err
 	}
-	if err := systemctl(ctx, "daemon-reload"); err != nil || noStart {
+	if err := Systemctl(ctx, "daemon-reload"); err != nil || noStart {
 		return false, err
 	}
-	return true, systemctl(ctx, "enable", "--now", unit)
+	return true, Systemctl(ctx, "enable", "--now", unit)
 }
 
 // systemDirectory matches the paths that ProtectSystem=full makes read-only.
@@ -117,7 +116,7 @@ var systemDirectory = regexp.MustCompile(`^/(usr|etc|boot|efi)/`)
 func writableDirectories(cfg *config.Config) []byte {
 	text := []byte("# Written by kingbus init or kingbus join.\n[Service]\n")
 	dirs, archive := []string{cfg.DataDir, filepath.Dir(cfg.TLS.Cert)}, enroll.ArchiveDir(cfg.Archive.URL)
-	if archive != "" && systemDirectory.MatchString(cli.Resolve(archive)) {
+	if archive != "" && systemDirectory.MatchString(Resolve(archive)) {
 		dirs = append(dirs, archive)
 	}
 	for _, dir := range dirs {
@@ -137,7 +136,8 @@ func writableDirectories(cfg *config.Config) []byte {
 	return text
 }
 
-func systemctl(ctx context.Context, args ...string) error {
+// Systemctl runs systemctl. Its error has the output.
+func Systemctl(ctx context.Context, args ...string) error {
 	if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
 	}
