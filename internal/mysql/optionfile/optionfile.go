@@ -1,4 +1,5 @@
-// Package optionfile reads the option files of the mysql and mariadb clients, such as ~/.my.cnf.
+// Package optionfile reads the option files of the mysql and mariadb clients, such as ~/.my.cnf, and those of
+// their servers.
 //
 // The clients send a file's password to any server that the command line names. Here, a password belongs to the
 // user and the host that are in effect at the end of its file. Errors never quote a line.

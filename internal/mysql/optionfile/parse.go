@@ -27,10 +27,18 @@ type reader struct {
 	loginPath    string
 	hasLoginPath bool
 	depth        int
+	server       *Server // nil for a client
 }
 
 func (r *reader) file(path string) error {
+	if text, planned := r.server.planned()[path]; planned {
+		return r.parse(path, text)
+	}
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Mode()&0o002 != 0 {
+		if r.server != nil {
+			r.server.Ignored = append(r.server.Ignored, path)
+			return nil
+		}
 		return fmt.Errorf("all users may write %s: run `chmod o-w` on it", path)
 	}
 	text, err := textfile.Read(path, maxSize)
@@ -56,6 +64,10 @@ func (r *reader) parse(path, text string) (err error) {
 			}
 			group = strings.ToLower(strings.TrimSpace(name))
 			r.hasLoginPath = r.hasLoginPath || group == r.loginPath
+		case r.server != nil && group != "":
+			r.server.add(group, line, path, i+1)
+		case r.server != nil:
+			return fmt.Errorf("line %d of %s is in no group: add [mysqld] before it", i+1, path)
 		case group == "":
 			return fmt.Errorf("line %d of %s is in no group: add [client] before it", i+1, path)
 		case group == r.loginPath || slices.Contains(clientGroups, group):
@@ -90,6 +102,9 @@ func (r *reader) include(directive string) error {
 				paths = append(paths, filepath.Join(dir, e.Name()))
 			}
 		}
+		if r.server != nil {
+			paths = r.server.includeDir(filepath.Clean(dir), paths)
+		}
 	} else if path, is := strings.CutPrefix(strings.TrimSpace(directive), "include"); is {
 		paths = []string{strings.TrimSpace(path)}
 	}
@@ -111,13 +126,18 @@ var escapes = strings.NewReplacer(`\n`, "\n", `\t`, "\t", `\r`, "\r", `\b`, "\b"
 
 // option parses a line that sets an option.
 func option(line string) (name, value string) {
-	name, value, _ = strings.Cut(withoutComment(line), "=")
-	name = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(name)), "_", "-")
+	l := parseLine(line)
+	name = strings.ReplaceAll(strings.ToLower(l.Name), "_", "-")
+	return plainSwitch(strings.TrimPrefix(name, "loose-"), l.Value)
+}
+
+func parseLine(line string) Line {
+	name, value, hasValue := strings.Cut(withoutComment(line), "=")
 	value = strings.TrimSpace(value)
 	if last := len(value) - 1; last > 0 && (value[0] == '"' || value[0] == '\'') && value[last] == value[0] {
 		value = value[1:last]
 	}
-	return plainSwitch(strings.TrimPrefix(name, "loose-"), escapes.Replace(value))
+	return Line{Name: strings.TrimSpace(name), Value: escapes.Replace(value), HasValue: hasValue}
 }
 
 // plainSwitch turns a prefix of ssl-verify-server-cert into its value. That is the only switch that kingbus uses.

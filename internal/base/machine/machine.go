@@ -1,0 +1,135 @@
+// Package machine changes what only root may change on a machine: files below /etc, and the units of systemd.
+package machine
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// Owner is the user and the group of a file or a process.
+type Owner struct{ UID, GID int }
+
+// OwnerOf returns a user with its primary group. name may be a number.
+func OwnerOf(name string) (*Owner, error) {
+	u, err := user.Lookup(name)
+	if _, notNumber := strconv.Atoi(name); err != nil && notNumber == nil {
+		u, err = user.LookupId(name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	uid, uidErr := strconv.Atoi(u.Uid)
+	gid, gidErr := strconv.Atoi(u.Gid)
+	return &Owner{uid, gid}, errors.Join(uidErr, gidErr)
+}
+
+// File is a small file with its content.
+type File struct {
+	Path, Text string
+	Mode       fs.FileMode
+	// Owner is nil for the owner of this process.
+	Owner *Owner
+}
+
+// ReadFile returns a file with its mode and its owner, so that Write can restore or change it.
+func ReadFile(path string) (File, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return File{}, err
+	}
+	text, err := os.ReadFile(path)
+	f := File{Path: path, Text: string(text), Mode: info.Mode().Perm()}
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		f.Owner = &Owner{int(stat.Uid), int(stat.Gid)}
+	}
+	return f, err
+}
+
+// Write creates or replaces the file durably. Nobody sees it before it is complete, and has its owner and its
+// mode. A symbolic link stays, and its target is replaced. Missing directories get the mode 755.
+func (f File) Write() error {
+	path := f.Path
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	dir := filepath.Dir(path)
+	if err := makeDir(dir); err != nil {
+		return err
+	}
+	// Servers and systemd choose their files by the suffix, so they ignore one that a crash leaves behind.
+	tmp, err := os.CreateTemp(dir, "."+filepath.Base(path)+".part-*")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(tmp.Name()) }() // it is gone after the rename
+	_, err = tmp.WriteString(f.Text)
+	if f.Owner != nil {
+		err = errors.Join(err, tmp.Chown(f.Owner.UID, f.Owner.GID))
+	}
+	if err := errors.Join(err, tmp.Chmod(f.Mode), tmp.Sync(), tmp.Close()); err != nil {
+		return fmt.Errorf("write %s: %w", path, err)
+	}
+	if err := os.Rename(tmp.Name(), path); err != nil {
+		return err
+	}
+	return syncDir(dir)
+}
+
+// Remove removes a file durably. A missing file is no error.
+func Remove(path string) error {
+	switch err := os.Remove(path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	}
+	return syncDir(filepath.Dir(path))
+}
+
+// makeDir ignores the umask, because services read these directories under their own users.
+func makeDir(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := makeDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	return errors.Join(os.Chmod(dir, 0o755), syncDir(filepath.Dir(dir)))
+}
+
+func syncDir(dir string) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
+
+// DropIn returns the path of a drop-in of a service. unit has no suffix, and name ends with .conf.
+func DropIn(unit, name string) string { return "/etc/systemd/system/" + unit + ".service.d/" + name }
+
+// Systemctl runs systemctl, and returns its standard output, also with an error.
+func Systemctl(ctx context.Context, args ...string) (string, error) {
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, "systemctl", args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("`systemctl %s` has failed: %w: %s", strings.Join(args, " "), err,
+			bytes.TrimSpace(stderr.Bytes()))
+	}
+	return strings.TrimSpace(string(out)), err
+}

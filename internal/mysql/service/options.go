@@ -1,0 +1,216 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"kingbus/internal/mysql/optionfile"
+)
+
+// Option is a line, with its meaning for the server.
+type Option struct {
+	optionfile.Line
+	// Variable is the full name, with underscores and without prefixes. Setting is the value, or ON or OFF for a
+	// switch without one.
+	Variable, Setting string
+	// Persisted means that the option comes from SET PERSIST.
+	Persisted bool
+}
+
+// Options are those with which a server would start.
+type Options struct {
+	*Server
+	// All has the option files, the command line, and the persisted variables of a MySQL. Later options win.
+	All []Option
+	// Dirs and Ignored are those of optionfile.Server.
+	Dirs, Ignored []string
+	// printed is the output of --print-defaults.
+	printed string
+}
+
+// Options reads the options. planned has the texts of files that are not written yet, by their paths.
+func (s *Server) Options(ctx context.Context, planned map[string]string) (*Options, error) {
+	selection := slices.DeleteFunc(slices.Clone(s.Args), func(arg string) bool { return !selectsFiles(arg) })
+	printed, err := s.run(ctx, append(selection, "--print-defaults")...)
+	files := optionfile.Server{Groups: s.Groups, Planned: planned}
+	for _, path := range s.Files {
+		err = cmp.Or(files.Read(path), err) // our error names the line
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the server cannot read its option files: %w", err)
+	}
+	_, printed, _ = strings.Cut(printed, "\n")
+	o := &Options{Server: s, Dirs: files.Dirs, Ignored: files.Ignored, printed: " " + strings.TrimSpace(printed) + " "}
+	// The server skips a file that its user may not read.
+	read := map[string]bool{}
+	for _, l := range files.Lines {
+		_, isPlanned := planned[l.File]
+		read[l.File] = read[l.File] || isPlanned || strings.Contains(o.printed, argument(l))
+	}
+	for _, l := range files.Lines {
+		if read[l.File] {
+			o.All = append(o.All, s.Resolve(l))
+		}
+	}
+	for _, arg := range slices.DeleteFunc(slices.Clone(s.Args), selectsFiles) {
+		l := optionfile.Line{File: "the command line of the unit " + s.Unit}
+		l.Name, l.Value, l.HasValue = strings.Cut(strings.TrimPrefix(arg, "--"), "=")
+		o.All = append(o.All, s.Resolve(l))
+	}
+	if s.MariaDB || !o.On("persisted_globals_load") {
+		return o, nil
+	}
+	path := filepath.Join(o.Get("datadir"), "mysqld-auto.cnf")
+	text, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, l := range persisted(path, text) {
+		option := s.Resolve(l)
+		option.Persisted = true
+		o.All = append(o.All, option)
+	}
+	return o, nil
+}
+
+// argument returns a line as --print-defaults prints it, with the spaces around it.
+func argument(l optionfile.Line) string {
+	if l.HasValue {
+		return " --" + l.Name + "=" + l.Value + " "
+	}
+	return " --" + l.Name + " "
+}
+
+// persisted returns the variables in a mysqld-auto.cnf. Its versions nest them in different ways.
+func persisted(path string, text []byte) (lines []optionfile.Line) {
+	var object map[string]json.RawMessage
+	_ = json.Unmarshal(text, &object) // other values have no variables
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		var variable struct{ Value *string }
+		if json.Unmarshal(object[name], &variable) == nil && variable.Value != nil {
+			lines = append(lines, optionfile.Line{Name: name, Value: *variable.Value, HasValue: true, File: path})
+		} else {
+			lines = append(lines, persisted(path, object[name])...)
+		}
+	}
+	return lines
+}
+
+// aliases are other names for the same option.
+var aliases = map[string]string{"slave_parallel_workers": "slave_parallel_threads", "time_zone": "default_time_zone"}
+
+// Resolve returns what a line means, as handle_options in mysys/my_getopt.c finds it out.
+func (s *Server) Resolve(l optionfile.Line) Option {
+	o := Option{Line: l, Setting: l.Value}
+	if !l.HasValue {
+		o.Setting = "ON"
+	}
+	name := strings.ReplaceAll(strings.ToLower(l.Name), "-", "_")
+	for {
+		if full := s.fullName(name); full != "" {
+			name = full
+			break
+		}
+		prefix, rest, _ := strings.Cut(name, "_")
+		if prefix == "skip" || prefix == "disable" || prefix == "enable" {
+			o.Setting = map[bool]string{true: "ON", false: "OFF"}[(prefix == "enable") != (l.Value == "0")]
+		} else if prefix != "loose" {
+			break
+		}
+		name = rest
+	}
+	o.Variable = name
+	if alias := aliases[name]; alias != "" && (s.MariaDB || name == "time_zone") {
+		o.Variable = alias
+	}
+	return o
+}
+
+// fullName returns the option that a name selects, or "". MariaDB also accepts a prefix that is unique.
+func (s *Server) fullName(name string) (full string) {
+	if _, known := s.Defaults[name]; known || name == "" {
+		return name
+	}
+	for option := range s.Defaults {
+		if s.MariaDB && strings.HasPrefix(option, name) {
+			if full != "" {
+				return ""
+			}
+			full = option
+		}
+	}
+	return full
+}
+
+// Last returns the option that decides a variable.
+func (o *Options) Last(variable string) (Option, bool) {
+	for _, option := range slices.Backward(o.All) {
+		if option.Variable == variable {
+			return option, true
+		}
+	}
+	return Option{}, false
+}
+
+// Get returns the value with which a variable would start.
+func (o *Options) Get(variable string) string {
+	if option, set := o.Last(variable); set {
+		return option.Setting
+	}
+	return o.Defaults[variable]
+}
+
+// On reports whether a switch would be on.
+func (o *Options) On(variable string) bool { return Same(o.Get(variable), "ON") }
+
+// Path is Get for a path that may be relative to the data directory.
+func (o *Options) Path(variable string) string {
+	if path := o.Get(variable); filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(o.Get("datadir"), o.Get(variable))
+}
+
+// Confirms reports whether the binary has printed an option of a file, and no later one for its variable.
+func (o *Options) Confirms(option Option) bool {
+	at := strings.LastIndex(o.printed, argument(option.Line))
+	if at < 0 {
+		return false
+	}
+	for _, word := range strings.Fields(o.printed[at+len(argument(option.Line)):]) {
+		name, _, _ := strings.Cut(word, "=")
+		if name, is := strings.CutPrefix(name, "--"); is &&
+			o.Resolve(optionfile.Line{Name: name}).Variable == option.Variable {
+			return false
+		}
+	}
+	return true
+}
+
+// Same reports whether two values mean the same, such as ON and 1, or 8M and 8388608.
+func Same(a, b string) bool { return plain(a) == plain(b) }
+
+func plain(value string) string {
+	value = strings.ToUpper(value)
+	switch value {
+	case "ON", "TRUE":
+		return "1"
+	case "OFF", "FALSE":
+		return "0"
+	}
+	var n uint64
+	var unit string
+	if got, _ := fmt.Sscanf(value, "%d%s", &n, &unit); got == 2 && len(unit) == 1 && strings.Contains("KMGT", unit) {
+		return fmt.Sprint(n << (10 * (1 + strings.Index("KMGT", unit))))
+	}
+	return value
+}
