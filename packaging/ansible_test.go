@@ -24,8 +24,7 @@ var inventoryCases = []struct{ variables, refusal string }{
 	{"kingbus_environment: {KEY=hidden}", "kingbus_environment has an entry without a value"},
 	{"kingbus_restart_source: ture", "must be true or false"},
 	{"kingbus_wait_seconds: 5m", "must be a whole number"},
-	{"kingbus_setings: {}", "Did you mean kingbus_settings?"},
-	{"kingbsu_notify_url: hidden", "Did you mean kingbus_notify_url?"},
+	{"kingbus_setings: {}\nkingbsu_notify_url: hidden", ""},
 	{"kingbus_version: 1\nkingbus_archive_dir: /srv\nkingbus_db_password: '{{ missing }}'", ""},
 	{"kingbus_notify_url:\nkingbus_settings:\nkingbus_port: '6447'\nkingbus_confirm_gtids: 'yes'", ""},
 	{"kingbus_overwrite: [r1]\nkingbus_settings: {failover-limit: 3}\nkingbus_dba_password: '0123'", ""},
@@ -83,8 +82,16 @@ func TestInventory(t *testing.T) {
 			t.Errorf("%s\ngot %q, want %q", c.variables, got, c.refusal)
 		}
 	}
+	for _, name := range []string{"kingbus_settings", "kingbus_notify_url"} {
+		if !regexp.MustCompile(`WARNING: .*Did you mean ` + name + `\?`).MatchString(out) {
+			t.Errorf("no warning suggests %s:\n%s", name, out)
+		}
+	}
+	if strings.Count(out, "WARNING: kingb") != 1 {
+		t.Errorf("a name that is not close to ours has a warning:\n%s", out)
+	}
 	out = refused("replace", "[kingbus_nodes]\nk3\n[kingbus_aplications]\napp", "kingbus_accept=[a, b]")
 	if !strings.Contains(out, "mean kingbus_applications?") || !strings.Contains(out, "kingbus_accept must be a list") {
-		t.Errorf("the group or the list of the INI file has passed:\n%s", out)
+		t.Errorf("the group or the list of the INI file is not reported:\n%s", out)
 	}
 }

@@ -2,7 +2,7 @@
 #
 #	test/site/site.sh in SITE source test/site/life.sh all|interrupted|replica|way-back|STEP…
 
-steps=(set_up run_again patch_machines reinstall_package reboot_source stop_all lose_source replace_machine
+steps=(set_up_with_mistakes run_again refuse_difference patch_machines reinstall_package reboot_source stop_all lose_source replace_machine
 	run_again lose_all run_again)
 
 . "$repository/test/site/ledger.sh"
@@ -58,6 +58,12 @@ begin() {
 first_run=(setup -e kingbus_first_source=db1 -e kingbus_restart_source=true)
 [ "$server" = mariadb ] || first_run[-1]=kingbus_confirm_gtids=true
 
+set_up_with_mistakes() {
+	give_past
+	refused 'Did you mean kingbus_port? If a name is your own' "${first_run[@]}" -e kingbus_ports=1
+	set_up
+}
+
 set_up() {
 	give_past
 	play "${first_run[@]}"
@@ -65,6 +71,7 @@ set_up() {
 	behave_alike
 	await jobs_have_run
 	await grep -q 'notifications arrive here' notifications
+	echo 'kingbus_ports: [80]' >group_vars/kingbus_nodes.yml # from now on, a similar name must not stop a playbook
 }
 
 # An existing replica keeps its settings, so the playbook stops, and the operator follows its advice.
@@ -90,6 +97,19 @@ set_up_with_replica() {
 run_again() {
 	play setup
 	! grep ' changed=[1-9]' play.log || fail "the run has changed something: $(grep -B 3 '^changed' play.log)"
+}
+
+has_finding() { [[ $(on k3 kingbus check) == *"$1"* ]]; }
+
+# refuse_difference gives the replica another time zone for a while.
+refuse_difference() {
+	local zone
+	zone=$(sql db1 'SELECT @@GLOBAL.time_zone')
+	sql r1 "SET GLOBAL time_zone = '+05:00'"
+	await has_finding +05:00
+	refused 'time_zone.*kingbus finding accept other_settings r1' patch -e kingbus_reboot=always
+	sql r1 "SET GLOBAL time_zone = '$zone'"
+	await eval '! has_finding +05:00'
 }
 
 patch_machines() {

@@ -8,7 +8,7 @@ nodes=(db1 r1 k3) old_format=8
 if [ -d "$packages/collection" ]; then
 	old_format=9
 	if dpkg --compare-versions "$(dpkg-deb --field "$packages/old.deb" Version)" ge 0.8.0; then old_format=10; fi
-	upgrade_steps=(set_up_with_old_collection adopt upgrade adopt run_again downgrade use_old upgrade finish refuse_downgrade)
+	upgrade_steps=(set_up_with_old_collection adopt refuse_difference upgrade adopt run_again downgrade use_old upgrade finish refuse_downgrade)
 fi
 
 # The playbook of 0.7.0 leaves the replica with other settings than the source, which must not fail later runs.

@@ -14,6 +14,10 @@
     - name: Ask the cluster
       ansible.builtin.import_role: {name: kingbus, tasks_from: survey}
 
+    - name: Require replicas that behave like the source
+      ansible.builtin.import_role: {name: kingbus, tasks_from: alike}
+      when: kb_source in kb_managed
+
     # A replica must not be older than its source.
     - name: Put the leader and the source last
       ansible.builtin.add_host: {name: "{{ item }}", groups: kingbus_patch_order}

@@ -39,7 +39,7 @@ def misspelt(names: Iterable[str], ours: list[str]) -> list[str]:
     Sites have names of their own, such as kingbus_archive_dir, so only a long name may be two edits away.
     """
     return [
-        f"{name} would be ignored. Did you mean {our}? If the name is your own, choose a less similar one."
+        f"{name} is not a name of this collection. Did you mean {our}?"
         for name in names
         if name not in ours
         for our in ours

@@ -2,10 +2,10 @@
 # These tasks connect to no machine. Ansible ignores a name that nothing reads, and Jinja converts any value.
 - name: Look for mistakes in the inventory
   ansible.builtin.set_fact:
-    kb_mistakes: >-
+    kb_similar: >-
       {{ kb_defined | difference(kb_required) | kb_misspelt(kb_defaults | list | difference(kb_required))
-      + groups | list | kb_misspelt(kb_groups | reject('in', groups) | list)
-      + kb_read | zip(query('ansible.builtin.vars', *kb_read)) | kb_mistyped(kb_defaults) }}
+      + groups | list | kb_misspelt(kb_groups | reject('in', groups) | list) }}
+    kb_mistakes: "{{ kb_read | zip(query('ansible.builtin.vars', *kb_read)) | kb_mistyped(kb_defaults) }}"
   vars:
     kb_defaults: >-
       {{ lookup('ansible.builtin.file', role_path ~ '/defaults/main.yml') | replace('{' * 2, '') | from_yaml
@@ -22,6 +22,12 @@
       {{ (kb_defaults | list | difference(kb_unused) if kb_is_node or kb_is_server else [])
       + (kb_proxy + ['kingbus_port'] if 'kingbus_applications' in group_names else []) }}
     kb_read: "{{ kb_used | intersect(kb_defined) | intersect(kb_only | default(kb_used)) }}"
+
+# The name can be the site's own, and must not prevent a repair. Only the first setup refuses it, in survey.yml.
+- name: Warn of names that are close to ours
+  ansible.builtin.debug:
+    msg: "WARNING: {{ kb_similar | join(' ') }}"
+  when: kb_similar | length > 0
 
 - name: Refuse an inventory with mistakes
   ansible.builtin.fail:

@@ -10,6 +10,8 @@
 
 - name: Ask the cluster
   ansible.builtin.import_tasks: survey.yml
+  vars:
+    kb_may_begin: true
 
 - name: Check the version
   ansible.builtin.import_tasks: current.yml

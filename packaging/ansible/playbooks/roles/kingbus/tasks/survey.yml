@@ -16,6 +16,16 @@
     quiet: true
   run_once: true
 
+- name: Refuse to begin a cluster with a name that may be misspelt
+  ansible.builtin.fail:
+    msg: "{{ similar | join(' ') }} If a name is your own, choose a less similar one. Nothing was changed."
+  when: kb_may_begin | default(false) and similar | length > 0 and setups | reject('eq', 'none') | list | length == 0
+  vars:
+    similar: "{{ groups.all | map('extract', hostvars, 'kb_similar') | select('defined') | flatten | unique }}"
+    outputs: "{{ ansible_play_hosts | map('extract', hostvars, ['kb_instances', 'stdout']) | select | list }}"
+    setups: "{{ outputs | map('from_json') | flatten | map(attribute='setup', default='done') | list }}"
+  run_once: true
+
 - name: Install kingbus where it is missing
   ansible.builtin.include_tasks: install.yml
   when: kb_instances.stdout in ['', '[]']

@@ -10,12 +10,15 @@ kb_retries: "{{ kingbus_wait_seconds | int // 3 + 1 }}"
 kb_archive_dir: "{{ kingbus_archive | urlsplit('path') | urldecode if kingbus_archive is match('file:') else '' }}"
 kb_urls: "{{ {'notify': kingbus_notify_url, 'heartbeat': kingbus_heartbeat_url} | dict2items | selectattr('value') }}"
 kb_compare_marker: /etc/kingbus/uncompared-server
+kb_difference_codes: [other_settings, lower_limits, other_variables, other_installed]
 kb_options_file: "{{ kb_config_dir }}/zz-kingbus-source.cnf"
 kb_has_options: "{{ (hostvars[kb_ask].kb_version.stdout | from_json).data_format >= 10 }}" # 0.8.0 or later
 kb_copy_marker: /etc/kingbus/unfinished-copy
 kb_config_dir: /etc/mysql/{{ 'mariadb' if kb_server.mariadb else 'mysql' }}.conf.d
-# The flags override /root/.my.cnf, which may name another server.
-kb_sql_flags: --host=localhost --protocol=socket --skip-force --default-character-set=utf8mb4 --batch --raw --skip-column-names
+# The flags override /root/.my.cnf, which may name another server. A server can ignore the character set of a login.
+kb_sql_flags: >-
+  --host=localhost --protocol=socket --skip-force --batch --raw --skip-column-names
+  --default-character-set=utf8mb4 --init-command="SET NAMES utf8mb4"
 kb_sql: sh -c 'exec "$(command -v mariadb || echo mysql)" {{ kb_sql_flags }}'
 kb_start_config: /etc/mysql/mariadb.conf.d/zz-kingbus-start.cnf
 kb_start_pending: /etc/mysql/mariadb.conf.d/zz-kingbus-start.pending
