@@ -183,7 +183,7 @@ groups:
           next_step: "kingbus check shows the finding and its fix"
       - alert: KingbusDataAtRisk
         # This includes a server that kingbus could not check.
-        expr: max by (job, code, server) (kingbus_findings{code=~"binlog_filter|unverified_copy|crashed_unsynced|crashed_relaxed"}) > 0
+        expr: max by (job, code, server) (kingbus_findings{code=~"binlog_filter|unverified_copy|crashed_unsynced|crashed_relaxed|rows_differ"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

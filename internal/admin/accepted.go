@@ -21,8 +21,11 @@ func (s *Server) acceptedFindings(*http.Request) (health.Accepted, error) {
 func (s *Server) acceptFinding(
 	ctx context.Context, _ *http.Request, ask api.AcceptFinding,
 ) (health.Findings, string, error) {
-	if ask.ID == check.BackupTestFailed {
+	switch ask.ID {
+	case check.BackupTestFailed:
 		return s.acceptDrifts(ctx, ask.Server)
+	case health.RowsDiffer:
+		return s.acceptDifferences(ctx, ask.Server)
 	}
 	servers, err := s.inspect(ctx)
 	if err != nil {

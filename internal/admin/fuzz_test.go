@@ -94,6 +94,12 @@ func (c changedServers) EndDrifts(context.Context, func(backups.Drift) bool, bac
 	return nil, c.add()
 }
 
+func (c changedServers) Comparisons() []roster.Compared      { return []roster.Compared{} }
+func (c changedServers) DifferenceFindings() health.Findings { return nil }
+func (c changedServers) RecordComparison(context.Context, roster.Result, time.Time) error {
+	return c.add()
+}
+
 func (c changedServers) PlanRebuild(context.Context, string) (rejoin.Rebuild, error) {
 	return rejoin.Rebuild{}, nil
 }

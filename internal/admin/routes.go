@@ -96,6 +96,8 @@ func (s *Server) serverRoutes() []route {
 		serveRead(s, api.OpListRewinds, s.rewinds),
 		s.serveFile(api.OpDownloadRewoundTransactions, s.rewoundFile),
 		s.serveFile(api.OpDownloadErrantTransactions, s.surplus),
+		serveRead(s, api.OpListComparisons, s.comparisons),
+		serveExchange(s, api.OpRecordComparison, s.recordComparison),
 		serveExchange(s, api.OpHandOver, s.handOver),
 		serveChange(s, api.OpChangeServer, s.changeServer),
 		s.serveNamed(api.OpRemoveServer, "remove the server %s from the managed servers", s.cfg.Servers.Remove),

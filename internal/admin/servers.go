@@ -23,6 +23,7 @@ import (
 // Servers manages the MySQL servers for the API.
 type Servers interface {
 	Rewinds
+	Comparisons
 	List(ctx context.Context) ([]fleet.Listed, error)
 	Poll(ctx context.Context) ([]fleet.Listed, error)
 	Roles(ctx context.Context) ([]fleet.Listed, error)

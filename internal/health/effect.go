@@ -85,7 +85,7 @@ func (f Finding) Line() string {
 	if f.Next != "" {
 		line += " (" + f.Next + ")"
 	}
-	named := f.ID == CrashedUnsynced || f.ID == CrashedRelaxed || f.ID == PartialReplica // its Next has the command
+	named := slices.Contains([]string{CrashedUnsynced, CrashedRelaxed, PartialReplica, RowsDiffer}, f.ID) // see its Next
 	if f.Acceptable && f.Has(BlocksSwitchover|BlocksCopy) && !named {
 		line += ". If that is intended, run `" + f.AcceptCommand() + "`"
 	}

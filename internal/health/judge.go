@@ -67,6 +67,8 @@ type Standing struct {
 	OutsideHistory string
 	// Unverified is why the last copy to the server may be incomplete, or "".
 	Unverified string
+	// Differences are those that comparisons have found.
+	Differences []Difference
 	// Suspicion is zero unless a backup has found corrupt data in a copy of the server.
 	Suspicion Suspicion
 	// Untracked is why kingbus would not notice a crash with relaxed syncs, or "".

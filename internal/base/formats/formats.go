@@ -201,6 +201,8 @@ func incidentSettings() []Record {
 			"the servers that have replicated with table grants",
 		},
 		{Setting, HiddenKey, HiddenErrant, nil, "the MariaDB servers whose GTID state hides errant transactions"},
+		{Setting, DifferencesKey, Differences, nil, "the pairs of servers whose rows have differed in a comparison"},
+		{Setting, "compared/", Differences, nil, "the last comparison of a managed server with the source, by name"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{
 			Setting, "histories", Histories,
@@ -236,6 +238,12 @@ const LoopbackKey = "avoid-loopback"
 
 // PartialKey is the setting with the marks of partial replicas. The archive has a copy, for backups.
 const PartialKey = "partial"
+
+// DifferencesKey is the setting with the servers whose rows differ. The archive has a copy, for backups.
+const DifferencesKey = "differences"
+
+// Differences is the data format of DifferencesKey.
+const Differences = 11
 
 // NeedsKey is the setting that ends the ranges of earlier backups. The archive has a copy, for their list.
 const NeedsKey = "replay-needs"

@@ -25,6 +25,7 @@ func protections() []protection {
 		{"crashed/", "", nil},
 		{RelaxedKey, "crash", nil},
 		{HiddenKey, "uuid", nil},
+		{DifferencesKey, "uuid", nil},
 	}
 }
 

@@ -56,7 +56,7 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
 		Unverified: f.Now().Of(l.Name).Unverified, Distrust: f.Now().Distrust(l.login, l.seen),
 		Remembered: f.Now().ShutOut[l.Name], Untracked: f.untracked(l.state),
-		LeaderCanStart: now.Node.Format >= formats.LeaderStarts,
+		LeaderCanStart: now.Node.Format >= formats.LeaderStarts, Differences: f.Differing(l.login),
 	}
 	if former, _ := f.Now().Former(l.Name); f.Rejoins() || former.Rewound {
 		c.Left = former.Left

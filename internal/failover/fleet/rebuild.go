@@ -46,12 +46,15 @@ func (f *Fleet) nextRebuild(
 }
 
 // NoteCopy adds a rebuild to the records of its server, if that has any. copied are the transactions of the donor.
-func (f *Fleet) NoteCopy(ctx context.Context, s mysqlctl.Server, copied gtid.Set) error {
+func (f *Fleet) NoteCopy(ctx context.Context, s, donor mysqlctl.Server, copied gtid.Set) error {
 	return f.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		if err := f.noteRelaxed(ctx, c, s, &copied); err != nil {
 			return err
 		}
 		if err := f.unsyncedCopy(ctx, c, s, copied); err != nil {
+			return err
+		}
+		if err := f.differenceCopy(ctx, c, s, donor, copied); err != nil {
 			return err
 		}
 		return f.partialCopy(ctx, c, s, copied)

@@ -62,7 +62,7 @@ func TestRestartIsNoCopy(t *testing.T) {
 			s := newSite(t)
 			with(answers("AS purged", "purged|"+shared), answers("SHOW BINARY LOGS", before))(s)
 			s.put(key, record)
-			s.must(s.fleet.NoteCopy(t.Context(), s.two.login, s.set(shared)))
+			s.must(s.fleet.NoteCopy(t.Context(), s.two.login, s.one.login, s.set(shared)))
 
 			with(answers("AS started", "started|200"), answers("SHOW BINARY LOGS", after))(s)
 			err := errors.Join(

@@ -19,8 +19,8 @@ var ErrNotAccepted = errors.New("no such finding is accepted")
 // Accepted returns the findings that operators have accepted.
 func (s *Store) Accepted() health.Accepted { return s.Now().Accepted }
 
-// Accept accepts findings. Those of an unverified copy, a crash and a partial replica end, because the next one is
-// another matter.
+// Accept accepts findings. Those of an unverified copy, a crash, a partial replica and different rows end, because
+// the next one is another matter.
 func (s *Store) Accept(ctx context.Context, findings health.Findings) error {
 	return s.Update(ctx, func(now *Roster) (Change, error) {
 		all, values := slices.Clone(now.Accepted), Change{}

@@ -23,6 +23,7 @@ const (
 	CrashedPrefix     = "crashed/"
 	InterruptedPrefix = "interrupted/"
 	StoppingPrefix    = "stopping/"
+	comparedPrefix    = "compared/"
 )
 
 // The keys about the source. Source describes the values.
@@ -64,6 +65,7 @@ var serverKeys = map[string]func(*Record, []byte){
 	CrashedPrefix:     func(r *Record, v []byte) { r.Examined = json.Unmarshal(v, &r.Crashed) == nil },
 	InterruptedPrefix: func(r *Record, v []byte) { r.Interrupted = v != nil },
 	StoppingPrefix:    func(r *Record, v []byte) { lenient(v, &r.Stopping) },
+	comparedPrefix:    func(r *Record, v []byte) { lenient(v, &r.compared) },
 	StartedPrefix: func(r *Record, v []byte) {
 		r.startLacks = new(string)
 		if err := meta.Decode(v, r.startLacks); err != nil {

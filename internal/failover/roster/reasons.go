@@ -3,6 +3,7 @@ package roster
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -16,7 +17,7 @@ import (
 // all servers. It ends with a rebuild, or when an operator accepts its finding.
 
 // reasons has a row for each reason.
-var reasons = []anyReason{unsynced, relaxed, partial, hidden}
+var reasons = []anyReason{unsynced, relaxed, partial, hidden, differing}
 
 var (
 	unsynced = reason[Unsynced]{key: formats.UnsyncedKey, finding: health.CrashedUnsynced, gates: true}
@@ -25,6 +26,8 @@ var (
 	}
 	partial = reason[Partial]{key: formats.PartialKey, finding: health.PartialReplica, gates: true}
 	hidden  = reason[Hidden]{key: formats.HiddenKey, gates: true}
+	// A Difference is about two servers, so both UUIDs are its identity.
+	differing = reason[Difference]{key: formats.DifferencesKey, finding: health.RowsDiffer}
 )
 
 // reason describes one list. Its records have the type T.
@@ -43,7 +46,6 @@ type reason[T record] struct {
 
 // record is what a list says about one server.
 type record interface {
-	comparable
 	// Exists reports whether the record says anything. Other records are not stored, and count as equal.
 	Exists() bool
 	// identity returns the UUID of the server, and the health.Finding.Detail of the record's finding.
@@ -131,7 +133,7 @@ func (x reason[T]) with(now *Roster, uuid string, record T) json.RawMessage {
 // returns ErrChanged unless the stored record equals old in all fields, because the caller has judged only that one.
 func (x reason[T]) swap(now *Roster, uuid string, old, with T) (Change, error) {
 	stored, _ := x.of(now, uuid)
-	is := func(other T) bool { return stored == other || !stored.Exists() && !other.Exists() }
+	is := func(other T) bool { return reflect.DeepEqual(stored, other) || !stored.Exists() && !other.Exists() }
 	switch {
 	case is(with):
 		return nil, nil

@@ -3,6 +3,7 @@ package roster
 import (
 	"encoding/json"
 	"errors"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -30,6 +31,7 @@ func TestReasons(t *testing.T) {
 		checkReason(t, hidden, Hidden{UUID: someUUID, GTID: "a"},
 			Hidden{someUUID, "a", "f", 4}, `[{`+about+`,"gtid":"a","file":"f","pos":4}]`),
 	}
+	tested = append(tested, differing.key) // its records are about pairs: see TestDifferences
 	if len(tested) != len(reasons) {
 		t.Errorf("of %d reasons, only %v are tested", len(reasons), tested)
 	}
@@ -41,7 +43,8 @@ func checkReason[T record](t *testing.T, x reason[T], earlier, later T, stored s
 		var none T
 		values := Change{x.key: json.RawMessage(stored)}
 		now := Read(meta.Settings{Values: values})
-		if got, _ := x.of(now, strings.ToUpper(someUUID)); got != later || now.MayDistrust() != x.gates {
+		if got, _ := x.of(now, strings.ToUpper(someUUID)); !reflect.DeepEqual(got, later) ||
+			now.MayDistrust() != x.gates {
 			t.Errorf("read %+v; may distrust: %v", got, now.MayDistrust())
 		}
 		empty := Read(meta.Settings{})

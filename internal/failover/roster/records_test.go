@@ -20,6 +20,8 @@ func TestRecords(t *testing.T) {
 	formattest.Check[[]Relaxed](t, formats.Setting, formats.RelaxedKey)
 	formattest.Check[[]Partial](t, formats.Setting, formats.PartialKey)
 	formattest.Check[[]Hidden](t, formats.Setting, formats.HiddenKey)
+	formattest.Check[[]Difference](t, formats.Setting, formats.DifferencesKey)
+	formattest.Check[Comparison](t, formats.Setting, comparedPrefix)
 	formattest.Check[storedSwitch](t, formats.Setting, SwitchKey)
 	formattest.Check[RewindRecord](t, formats.Setting, rewindPrefix)
 	formattest.Check[[]byte](t, formats.Setting, formats.RewindFilePrefix)

@@ -69,6 +69,7 @@ type Record struct {
 	err      error
 	former   Former
 	isFormer bool
+	compared Comparison
 	// startLacks is what the configuration of a MariaDB lacks. It is nil until the leader has checked that.
 	startLacks *string
 }

@@ -39,6 +39,8 @@ const (
 	DriftTested DriftEnd = "tested"
 	// DriftRebuilt: the server has got a copy of another one.
 	DriftRebuilt DriftEnd = "rebuilt"
+	// DriftCompared: `kingbus server compare` has found all its tables equal to those of the source.
+	DriftCompared DriftEnd = "compared"
 	// DriftAccepted: the server keeps its rows, and an operator wants that.
 	DriftAccepted DriftEnd = "accepted"
 )

@@ -29,6 +29,7 @@ func publicSettings() []string {
 		formats.PartialKey,
 		formats.RelaxedKey,
 		formats.HiddenKey,
+		formats.DifferencesKey,
 		formats.NeedsKey,
 		formats.StopsKey,
 		formats.DriftsKey,

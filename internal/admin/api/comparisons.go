@@ -1,0 +1,59 @@
+package api
+
+import (
+	"slices"
+	"time"
+
+	"kingbus/internal/failover/roster"
+)
+
+// The operations on the results of `kingbus server compare`.
+var (
+	OpListComparisons = read[[]roster.Compared]("GET /api/v1/comparisons", "listComparisons", MayLook,
+		"The last comparison of each managed server with the source, and the differences that have not ended")
+	OpRecordComparison = exchange[roster.Result, RecordedComparison](
+		"POST /api/v1/comparisons", "recordComparison", MayChange,
+		"Record the result of `kingbus server compare`, which can begin or end the finding rows_differ",
+		takes("the result of a comparison"), largeBody, internal)
+)
+
+// RecordedComparison says what follows from a comparison.
+type RecordedComparison struct {
+	// Notes are sentences about the findings that have begun, have ended, or stay.
+	Notes []string `json:"notes,omitempty"`
+}
+
+// ComparedTables is the whole result of a comparison.
+type ComparedTables struct {
+	// Source and Replica are the UUIDs of the servers.
+	Source, Replica string
+	Began           time.Time
+	// Full means that each table of either server is in one of the lists.
+	Full                         bool
+	Equal, Different, Unverified []string
+}
+
+// NewComparison returns the request for a result. Its size does not grow with the number of tables. before is the
+// response of OpListComparisons from before the comparison began.
+func NewComparison(before []roster.Compared, t ComparedTables) roster.Result {
+	out := roster.Result{
+		Source: t.Source, Replica: t.Replica, Began: t.Began, Settled: map[string][]string{},
+		Counts: roster.Counts{
+			Full: t.Full, Equal: len(t.Equal), Different: len(t.Different), Unverified: len(t.Unverified),
+		},
+		Tables: t.Different[:min(len(t.Different), roster.MaxTables)],
+	}
+	open := func(table string) bool {
+		return slices.Contains(t.Different, table) || slices.Contains(t.Unverified, table) ||
+			!t.Full && !slices.Contains(t.Equal, table)
+	}
+	for _, server := range before {
+		if server.UUID != t.Source && server.UUID != t.Replica {
+			continue
+		}
+		for _, d := range server.Differences {
+			out.Settled[d.ID] = slices.DeleteFunc(append([]string{}, d.Tables...), open)
+		}
+	}
+	return out
+}

@@ -1,0 +1,94 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"kingbus/internal/admin/api"
+	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
+	"kingbus/internal/storage/archive/backups"
+)
+
+// Comparisons keeps the results of `kingbus server compare`.
+type Comparisons interface {
+	Comparisons() []roster.Compared
+	RecordComparison(ctx context.Context, c roster.Result, ended time.Time) error
+	// DifferenceFindings returns the findings rows_differ, also of servers that are down.
+	DifferenceFindings() health.Findings
+}
+
+func (s *Server) comparisons(*http.Request) ([]roster.Compared, error) {
+	return s.cfg.Servers.Comparisons(), nil
+}
+
+func (s *Server) recordComparison(
+	ctx context.Context, _ *http.Request, c roster.Result,
+) (done api.RecordedComparison, what string, err error) {
+	const maxUUID, maxName = 64, 520 // a table has two names of 64 characters
+	if c.Source == "" || len(c.Source) > maxUUID || c.Source == c.Replica || min(c.Equal, c.Unverified) < 0 ||
+		len(c.Tables) != min(c.Different, roster.MaxTables) ||
+		slices.ContainsFunc(c.Tables, func(name string) bool { return name == "" || len(name) > maxName }) {
+		return done, "", fail(api.CodeBadRequest, "the result needs two UUIDs, and names that fit its numbers")
+	}
+	if s.cfg.Status().Cluster.Format < formats.Differences {
+		return done, "", NewError(api.CodeConflict,
+			fmt.Sprintf("the record of a comparison needs data format %d", formats.Differences),
+			formats.Finish+", and compare again")
+	}
+	before := s.cfg.Servers.DifferenceFindings()
+	if err := s.cfg.Servers.RecordComparison(ctx, c, time.Now().UTC()); err != nil {
+		return done, "", err
+	}
+	after := s.cfg.Servers.DifferenceFindings()
+	for _, f := range before {
+		if !slices.ContainsFunc(after, func(g health.Finding) bool { return g.Server == f.Server }) {
+			done.Notes = append(done.Notes, "The finding "+f.ID+" of "+f.Server+" has ended.")
+		}
+	}
+	for _, f := range after {
+		done.Notes = append(done.Notes, f.Server+" has the finding "+f.ID+": "+f.Text+". Next: "+f.Next+".")
+	}
+	what = fmt.Sprintf("record a comparison of %s: %d tables are different", c.Replica, c.Different)
+	if !c.Passed() {
+		return done, what, nil
+	}
+	// A source with wrong rows proves nothing, and neither does a comparison from before the test.
+	doubted := s.drifted(c.Source)
+	ended, err := s.cfg.Servers.EndDrifts(ctx, func(d backups.Drift) bool {
+		return d.UUID == c.Replica && d.Found.Before(c.Began) && !doubted
+	}, backups.DriftCompared)
+	for _, d := range ended {
+		done.Notes = append(done.Notes, "The finding backup_test_failed of "+d.Server+" has ended. "+
+			"Its backups until now keep their doubt, so make a new one.")
+	}
+	return done, what, err
+}
+
+// drifted reports whether the rows of the server with a UUID have differed in a backup test.
+func (s *Server) drifted(uuid string) bool {
+	a := s.cfg.Status().Archive
+	return a != nil && a.Backups != nil &&
+		slices.ContainsFunc(a.Backups.Drifted, func(d backups.Drifted) bool { return d.UUID == uuid })
+}
+
+// acceptDifferences accepts the different rows of a server, which may be down. "" stands for all servers.
+func (s *Server) acceptDifferences(ctx context.Context, name string) (found health.Findings, _ string, _ error) {
+	for _, f := range s.cfg.Servers.DifferenceFindings() {
+		if name == "" || f.Server == name {
+			f.Accepted = true
+			found = append(found, f)
+		}
+	}
+	if len(found) == 0 {
+		return nil, "", NewError(api.CodeNotFound,
+			fmt.Sprintf("%.80s has no finding %s", cmp.Or(name, "the cluster"), health.RowsDiffer),
+			"`kingbus check` shows the findings")
+	}
+	return found, "accept the finding " + health.RowsDiffer, s.cfg.Servers.Accept(ctx, found)
+}

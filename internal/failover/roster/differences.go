@@ -1,0 +1,225 @@
+package roster
+
+import (
+	"context"
+	"crypto/rand"
+	"slices"
+	"time"
+
+	"kingbus/internal/base/formats"
+	"kingbus/internal/health"
+	"kingbus/internal/raftlog/meta"
+)
+
+// A comparison cannot tell which of two servers has the right rows. So a difference belongs to both, whatever their
+// roles become, and one server can have several.
+
+// Difference says that a comparison has found different rows at two servers.
+type Difference struct {
+	// ID is random, and each comparison that finds different rows renews it.
+	ID string `json:"id"`
+	// UUID is that of the server with the finding, which was the replica.
+	UUID string `json:"uuid"`
+	// Other is the UUID of the other server, and With was its name. Other is missing once that server has been found
+	// equal to a third one.
+	Other string    `json:"other,omitempty"`
+	With  string    `json:"with"`
+	Found time.Time `json:"found"`
+	// Tables has up to 50 names. More means that further tables have differed.
+	Tables []string `json:"tables,omitempty"`
+	More   bool     `json:"more,omitempty"`
+	// Recipient is the UUID of the server whose rebuild has begun, and will end the difference.
+	Recipient string `json:"recipient,omitempty"`
+	Rebuild
+}
+
+// MaxTables limits Difference.Tables.
+const MaxTables = 50
+
+// Beyond maxDifferences, the oldest one whose server is no longer managed makes room.
+const maxDifferences = 20
+
+// Exists reports whether the record says anything.
+func (d Difference) Exists() bool { return len(d.Tables) > 0 || d.More }
+
+func (d Difference) identity() (pair, detail string) { return d.UUID + " " + d.Other, d.ID }
+
+// Involves reports whether a server is one of the two.
+func (d Difference) Involves(uuid string) bool {
+	return uuid != "" && (d.UUID == uuid || d.Other == uuid)
+}
+
+// Differences returns the differences that involve the server with a UUID. One whose own server was removed counts
+// for nobody until that server is added again.
+func (r *Roster) Differences(uuid string) []Difference {
+	return slices.DeleteFunc(slices.Clone(differing.all(r)), func(d Difference) bool {
+		return d.UUID != uuid && (!d.Involves(uuid) || r.nameOf(d.UUID) == "")
+	})
+}
+
+// nameOf returns the name of the managed server with a UUID, or "".
+func (r *Roster) nameOf(uuid string) string {
+	if found := r.WithUUID(uuid); uuid != "" && len(found) > 0 {
+		return found[0].Name
+	}
+	return ""
+}
+
+// Differing returns the reasons for health.RowsDiffer at a server. source is the UUID of the present source. The
+// other server of a difference has that finding only as the replica of the first one.
+func (r *Roster) Differing(uuid, source string) (all []health.Difference) {
+	for _, d := range r.Differences(uuid) {
+		x := health.Difference{ID: d.ID, Other: d.Other, With: d.With, Tables: d.Tables, More: d.More}
+		if d.UUID != uuid {
+			x.Other = d.UUID
+		}
+		if name := r.nameOf(x.Other); name != "" {
+			x.With, x.Managed = name, true
+		}
+		if d.UUID == uuid || d.UUID == source {
+			all = append(all, x)
+		}
+	}
+	return all
+}
+
+// SwapDifference replaces a difference, or removes it if with is zero. It returns ErrChanged if a third one is stored.
+func (s *Store) SwapDifference(ctx context.Context, old, with Difference) error {
+	return s.Update(meta.Automatic(ctx), func(now *Roster) (Change, error) {
+		pair, _ := old.identity()
+		return differing.swap(now, pair, old, with)
+	})
+}
+
+// Comparison describes the last comparison of a replica.
+type Comparison struct {
+	// UUID is that of the replica. With is the name of the source, or its UUID if it was not managed.
+	UUID  string    `json:"uuid"`
+	With  string    `json:"with"`
+	Ended time.Time `json:"ended"`
+	Counts
+	// LastFull is the end of the last full comparison, whatever its result. It is missing if there was none.
+	LastFull time.Time `json:"last_full,omitzero"`
+}
+
+// Counts has the number of tables with each result.
+type Counts struct {
+	Equal      int `json:"equal"`
+	Different  int `json:"different"`
+	Unverified int `json:"unverified"`
+	// Full means that no table was left out.
+	Full bool `json:"full"`
+}
+
+// Passed reports whether all tables were found equal.
+func (c Counts) Passed() bool { return c.Full && c.Different == 0 && c.Unverified == 0 }
+
+// Compared is what comparisons have shown about a managed server.
+type Compared struct {
+	Server string `json:"server"`
+	UUID   string `json:"uuid"`
+	// Last is missing if the server was never compared as a replica.
+	Last *Comparison `json:"last,omitempty"`
+	// Differences are those that involve the server, and have not ended.
+	Differences []Difference `json:"differences,omitempty"`
+}
+
+// Comparisons returns an element for each managed server.
+func (s *Store) Comparisons() []Compared {
+	now, all := s.Now(), []Compared{}
+	for _, server := range now.servers {
+		c := Compared{Server: server.Name, UUID: server.UUID, Differences: now.Differences(server.UUID)}
+		if last := now.Of(server.Name).compared; last.UUID == server.UUID {
+			c.Last = &last
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// Result is the result of a comparison.
+type Result struct {
+	// Source and Replica are the UUIDs of the servers.
+	Source  string    `json:"source"`
+	Replica string    `json:"replica"`
+	Began   time.Time `json:"began"`
+	Counts
+	// Tables has the names of the first 50 different tables.
+	Tables []string `json:"tables,omitempty"`
+	// Settled has an entry for each difference that the list of comparisons had at the beginning, by its ID. It names
+	// those of its tables that are equal now, or no longer exist. A later difference stays as it is.
+	Settled map[string][]string `json:"settled,omitempty"`
+}
+
+// RecordComparison stores the result of a comparison.
+func (s *Store) RecordComparison(ctx context.Context, c Result, ended time.Time) error {
+	return s.Update(ctx, func(now *Roster) (Change, error) {
+		name := now.nameOf(c.Replica)
+		if name == "" {
+			return nil, ErrNoServer
+		}
+		last := Comparison{UUID: c.Replica, With: now.nameOf(c.Source), Ended: ended, Counts: c.Counts}
+		if last.With == "" {
+			last.With = c.Source
+		}
+		if before := now.Of(name).compared; c.Full {
+			last.LastFull = ended
+		} else if before.UUID == c.Replica {
+			last.LastFull = before.LastFull
+		}
+		all := differing.all(now)
+		for _, d := range differing.all(now) {
+			all = now.settle(all, d, c)
+		}
+		all = add(all, Difference{
+			UUID: c.Replica, Other: c.Source, With: last.With, Found: ended,
+			Tables: c.Tables, More: c.Different > len(c.Tables),
+		})
+		removed := slices.IndexFunc(all, func(d Difference) bool { return now.nameOf(d.UUID) == "" })
+		if removed >= 0 && len(all) > maxDifferences {
+			all = slices.Concat(all[:removed], all[removed+1:])
+		}
+		return Change{comparedPrefix + name: meta.Encode(last), formats.DifferencesKey: differing.encode(now, all)}, nil
+	})
+}
+
+// settle returns the list without what a comparison has disproved of one difference.
+func (r *Roster) settle(all []Difference, d Difference, c Result) []Difference {
+	equal, seen := c.Settled[d.ID]
+	if !seen || d.UUID != c.Replica && d.UUID != c.Source {
+		return all
+	}
+	pair, _ := d.identity()
+	rest := d
+	rest.Tables = slices.DeleteFunc(slices.Clone(d.Tables), func(t string) bool { return slices.Contains(equal, t) })
+	rest.More = d.More && (!c.Full || c.Unverified > 0)
+	switch {
+	case d.Involves(c.Replica) && d.Involves(c.Source), r.nameOf(d.Other) == "":
+		return put(all, pair, rest)
+	case rest.Exists() || d.UUID == c.Source:
+		return all
+	}
+	// The server equals a third one, which is the source. So the other server may be alone with the right rows.
+	moved := Difference{UUID: d.Other, With: r.nameOf(d.UUID), Found: d.Found, Tables: d.Tables, More: d.More}
+	return add(put(all, pair, Difference{}), moved)
+}
+
+// add returns a list with another difference, which it joins with that of the same servers.
+func add(all []Difference, d Difference) []Difference {
+	if !d.Exists() {
+		return all
+	}
+	for _, old := range all {
+		if old.UUID == d.UUID && old.Other == d.Other || old.UUID == d.Other && old.Other == d.UUID {
+			old.Tables, old.More, old.Found = slices.Concat(old.Tables, d.Tables), old.More || d.More, d.Found
+			d = old
+			break
+		}
+	}
+	d.ID, d.Tables = rand.Text(), slices.Compact(slices.Sorted(slices.Values(d.Tables)))
+	if len(d.Tables) > MaxTables {
+		d.Tables, d.More = d.Tables[:MaxTables], true
+	}
+	pair, _ := d.identity()
+	return put(all, pair, d)
+}

@@ -1,0 +1,79 @@
+package health
+
+import (
+	"strconv"
+	"strings"
+
+	"kingbus/internal/base/input"
+)
+
+// RowsDiffer is the code for a server at which a comparison has found different rows.
+const RowsDiffer = "rows_differ"
+
+// CompareCommand returns the command that compares the rows of a replica with those of the source.
+func CompareCommand(replica string) string { return "kingbus server compare " + input.Shell(replica) }
+
+// Difference says that the rows of a server have differed from those of another one.
+type Difference struct {
+	ID string
+	// Other is the UUID of the other server, and With its name. Managed means that it can still be compared.
+	Other, With string
+	Managed     bool
+	// Tables has names. More means that it lacks some.
+	Tables []string
+	More   bool
+}
+
+// Text describes the difference.
+func (d Difference) Text() string {
+	const shown = 5
+	var names []string
+	for _, name := range d.Tables[:min(shown, len(d.Tables))] {
+		if quoted := strconv.Quote(name); quoted != `"`+name+`"` { // it can have control characters
+			name = quoted
+		}
+		names = append(names, name)
+	}
+	tables := strings.Join(names, ", ")
+	if len(names) == 0 {
+		tables = "some tables"
+	} else if d.More || len(d.Tables) > shown {
+		tables += MoreTables
+	}
+	return "a comparison has found that its rows differ from those of " + d.With + " in " + tables
+}
+
+// Finding returns the finding for a server that is the source, or else a replica.
+func (d Difference) Finding(name string, source, maria bool) Finding {
+	f := Finding{
+		ID: RowsDiffer, Server: name, Detail: d.ID, Acceptable: true,
+		Text: d.Text() + ". Either server can have the only right rows",
+	}
+	accept, replica := "run `"+f.AcceptCommand()+"`", name
+	if source {
+		f.Next, replica = "it is the source now. ", d.With
+	}
+	if source && !d.Managed {
+		f.Next += "Check these tables with your application, and then " + accept
+		return f
+	}
+	rebuild := "run `kingbus server rejoin " + input.Shell(replica) + " --rebuild --force-copy`"
+	if maria {
+		rebuild = "replace the data of " + replica + " as in docs/errant-transactions.md, and compare again"
+	}
+	f.Next += "`" + CompareCommand(replica) + "` shows the rows while both servers run, and ends this finding once " +
+		"you have repaired them. If the source has the right rows, " + rebuild + ". If the difference is intended, " +
+		accept
+	return f
+}
+
+func rowsDiffer(c *Case) (all Findings) {
+	for _, d := range c.Differences {
+		f := d.Finding(c.Name, c.Source == nil, c.MariaDB())
+		if c.Source == nil && c.Recipient != nil && c.Recipient.UUID == d.Other { // that copy ends the difference
+			f.spares = Doubt | Avoid
+		}
+		all = append(all, f)
+	}
+	return all
+}
