@@ -2,6 +2,7 @@ package prepare
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/settings/acking"
@@ -244,6 +246,32 @@ func TestMariaStart(t *testing.T) {
 		warned := strings.Join(p.Warnings, "\n")
 		if (len(p.Left) == 2) != tc.left || !strings.Contains(warned, tc.warning) || tc.warning == "" && warned != "" {
 			t.Errorf("%s: got %+v, and the warning %q", name, p.Left, warned)
+		}
+	}
+}
+
+// TestCopyOfRestoredSource: the binlog of a restored MariaDB lacks the transactions that it shares with a copy.
+func TestCopyOfRestoredSource(t *testing.T) {
+	for name, tc := range map[string]struct {
+		logged, cluster, copied string
+		want                    bool
+	}{
+		"the source has not written yet": {"", "0-1-90", "0-1-90", true},
+		"the copy is older":              {"", "0-1-90", "0-1-70", true},
+		"the source has written since":   {"0-77-95", "0-1-90,0-77-95", "0-1-90", true},
+		"a server without a position":    {"", "0-1-90", "", false},
+		"a server of another domain":     {"", "0-1-90", "5-1-90", false},
+	} {
+		p := pair()
+		src, s := p.source(), p.servers[1]
+		src.Version, s.Version, s.Channel, s.ReadOnly = "11.8.9-MariaDB", "11.8.9-MariaDB", nil, true
+		var errs [3]error
+		src.Executed, errs[0] = gtid.ParseBinlogState(tc.logged, tc.logged)
+		p.view.Executed, errs[1] = gtid.ParseBinlogState(tc.cluster, tc.cluster[strings.LastIndex(tc.cluster, ",")+1:])
+		s.Applied, errs[2] = gtid.ParsePosition(tc.copied)
+		s.Executed = gtid.Set{}
+		if err := errors.Join(errs[:]...); err != nil || p.attaches(s) != tc.want {
+			t.Errorf("%s: want it attached: %t; %v, %q", name, tc.want, err, p.whyStays(s))
 		}
 	}
 }
