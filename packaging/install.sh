@@ -50,6 +50,7 @@ install)
 	for kind in service timer; do
 		sed "s#/usr/#$PREFIX/#" packaging/kingbus-backup.$kind >"$unit-backup.$kind"
 	done
+	sed "s#/usr/#$PREFIX/#" packaging/kingbus-compare.service >"$unit-compare.service"
 	sed "s#/usr/#$PREFIX/#" packaging/kingbus-handover@.service >"$unit-handover@.service"
 	copy "$share/kingbus" packaging/backup.env
 	# The settings for a first start. They are copied to /etc/kingbus by postinstall.sh. If the Debian
@@ -84,7 +85,7 @@ uninstall)
 		"$share/fish/vendor_completions.d/kingbus.fish" "$to/lib/systemd/system/kingbus.service" \
 		"$to/lib/systemd/system/kingbus@.service" "$to/lib/systemd/system/kingbus-backup.service" \
 		"$to/lib/systemd/system/kingbus-backup.timer" "$to/lib/systemd/system/kingbus-handover@.service" \
-		"$share/kingbus" "$share/doc/kingbus"
+		"$to/lib/systemd/system/kingbus-compare.service" "$share/kingbus" "$share/doc/kingbus"
 	if system; then
 		sh packaging/postremove.sh remove
 		echo "removed; the settings in /etc/kingbus and the binlog in /var/lib/kingbus are still there"

@@ -71,6 +71,7 @@ func TestInstall(t *testing.T) {
 		"lib/systemd/system/kingbus@.service":          0o644,
 		"lib/systemd/system/kingbus-backup.service":    0o644,
 		"lib/systemd/system/kingbus-backup.timer":      0o644,
+		"lib/systemd/system/kingbus-compare.service":   0o644,
 		"share/kingbus/backup.env":                     0o644,
 		"share/bash-completion/completions/kingbus":    0o644,
 		"share/zsh/site-functions/_kingbus":            0o644,

@@ -31,3 +31,4 @@ systemctl disable --now kingbus.service
 # `make uninstall` may remove a release without these units.
 systemctl disable --now kingbus-backup.timer || true
 systemctl stop kingbus-backup.service || true
+systemctl disable --now kingbus-compare.service || true

@@ -25,7 +25,7 @@ func TestScripts(t *testing.T) {
 		settings = "share/kingbus/kingbus.yaml"
 		stops    = "systemctl stop kingbus@*.service\nsystemctl disable kingbus@.service\n" +
 			"systemctl disable --now kingbus.service\nsystemctl disable --now kingbus-backup.timer\n" +
-			"systemctl stop kingbus-backup.service\n"
+			"systemctl stop kingbus-backup.service\nsystemctl disable --now kingbus-compare.service\n"
 	)
 	for _, tc := range []struct {
 		call, instances string

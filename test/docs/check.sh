@@ -19,7 +19,7 @@
 # Four programs are replaced:
 #
 #   systemctl    runs ExecStart as the user of the unit, and restarts it as Restart says. It runs no
-#                ExecStop, and fires no timer
+#                ExecStop, and fires no timer. Of all dependencies, it knows only that of the comparison
 #   journalctl   shows the output of the service
 #   scp          copies into or from the root of another host
 #   ssh          runs a command in the namespaces of another host
@@ -145,11 +145,12 @@ systemctl() {
 	cat <<'END'
 #!/bin/bash
 # What the pages need of systemd.
-verb='' unit='' now='' units=()
+verb='' unit='' now='' properties='' units=()
 mkdir -p /run/units
 for arg; do
 	case $arg in
 	--now) now=--now ;;
+	--property=*,*) properties=1 ;;
 	-* | MainPID) ;;
 	*'*'*) for file in /run/units/${arg%.service}.pid; do [ ! -e "$file" ] || units+=("$(basename "$file" .pid)"); done ;;
 	*) if [ -z "$verb" ]; then verb=$arg; else units+=("${arg%.service}"); fi ;;
@@ -160,10 +161,12 @@ if [ ${#units[@]} -gt 1 ]; then
 	exit
 fi
 unit=${units[0]:-}
+[[ $unit != mysql || ! -e /usr/lib/systemd/system/mariadb.service ]] || unit=mariadb # an alias
 instance=${unit#*@} state=/run/units/$unit log=/var/log/$unit.journal
 for folder in /usr/lib /usr/local/lib; do
 	[ ! -e "$folder/systemd/system/${unit%"$instance"}.service" ] || file=$folder/systemd/system/${unit%"$instance"}.service
 	[ ! -e "$folder/systemd/system/$unit.service" ] || file=$folder/systemd/system/$unit.service
+	[[ $unit != *.timer || ! -e $folder/systemd/system/$unit ]] || file=$folder/systemd/system/$unit
 done
 value() { sed -n "s/%i/$instance/g; s/^$1=//p" "$file" | tail -1; }
 pid() { cat "$state.pid" 2>/dev/null; }
@@ -185,24 +188,40 @@ supervise() {
 	echo "$code" >"$state.code"
 	rm -f "$state.pid"
 }
-oneshot() {
-	local groups command
-	[ -n "$(value ExecStart)" ] || return 0
-	groups=$(sed -n 's/^SupplementaryGroups=/,/p' "/etc/systemd/system/$unit.service.d"/*.conf)
-	set -ae
-	. "$(value EnvironmentFile)"
-	umask "$(value UMask)"
+oneshot() (
+	[ -n "$(value ExecStart)" ] || exit 0
+	groups=$(sed -n 's/^SupplementaryGroups=/,/p' "/etc/systemd/system/$unit.service.d"/*.conf 2>/dev/null)
+	settings=$(value EnvironmentFile) input=$(value StandardInput) mask=$(value UMask)
+	input=${input#file:}
+	set -a
+	[[ $settings == -* && ! -e ${settings#-} ]] || . "${settings#-}"
+	umask "${mask:-022}"
 	cd /
 	sed -n 's/^ExecStart=//p' "$file" | while read -r command; do
 		setpriv --reuid "$(value User)" --regid "$(value User)" --groups "$(value User)$groups" --no-new-privs \
-			env -u HOME sh -c "exec $command" </dev/null
+			env -u HOME sh -c "exec $command" <"${input:-/dev/null}" || exit
 	done
+)
+show() {
+	local run=inactive boot=disabled
+	[ -n "${file:-}" ] || { printf 'LoadState=not-found\nActiveState=inactive\n'; return; }
+	! active && [ ! -e "$state.waiting" ] || run=active
+	[ ! -e "$state.enabled" ] || boot=enabled
+	printf '%s\n' "Id=$(basename "$file")" LoadState=loaded ActiveState=$run UnitFileState=$boot "User=$(value User)" \
+		"ExecStart={ argv[]=$(value ExecStart) ; ignore_errors=no }"
 }
 start() {
 	active && return
-	[[ $unit != *.timer || ! -e /usr/lib/systemd/system/$unit ]] || return 0
 	[ -n "${file:-}" ] || { echo "Unit $unit.service not found." >&2; exit 5; }
-	[ "$(value Type)" != oneshot ] || { oneshot; return; }
+	[[ $unit != *.timer && $(value RemainAfterExit) != yes ]] || { touch "$state.waiting"; return; }
+	if [ "$(value Type)" = oneshot ]; then
+		oneshot >>"$log" 2>&1
+		code=$?
+		[[ $unit != kingbus-backup || ! -e /run/units/kingbus-compare.enabled ]] ||
+			setsid --fork "$0" start kingbus-compare >/dev/null 2>&1 </dev/null
+		[ $code = 0 ] || tail "$log" >&2
+		exit $code
+	fi
 	rm -f "$state.stop" "$state.code"
 	setsid "$0" supervise "$unit" >>"$log" 2>&1 </dev/null &
 	for _ in $(seq 600); do # a MySQL tells systemd when it is ready
@@ -223,11 +242,12 @@ start) start ;;
 stop) stop ;;
 restart) stop; start ;;
 try-restart) ! active || { stop; start; } ;;
-enable) [ -z "$now" ] || start ;;
-disable) [ -z "$now" ] || stop ;;
+enable) touch "$state.enabled"; [ -z "$now" ] || start ;;
+disable) rm -f "$state.enabled"; [ -z "$now" ] || stop ;;
+is-enabled) [ -e "$state.enabled" ] && echo enabled ;;
 is-active) if active; then echo active; elif [ "$(cat "$state.code" 2>/dev/null || echo 0)" = 0 ]; then echo inactive; exit 3; else echo failed; exit 3; fi ;;
-daemon-reload) ;;
-show) pid ;;
+daemon-reload | show-environment | reset-failed) ;;
+show) if [ -n "$properties" ]; then show; else pid; fi ;;
 cat) cat "${file:-$unit.service}" ;;
 kill) kill -KILL "$(pid)" ;;
 *) echo "not supported by this systemctl: $verb" >&2; exit 1 ;;

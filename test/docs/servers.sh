@@ -57,16 +57,14 @@ mysql_on() { # name: installs the programs of the server and a service, which is
 		$options
 		!includedir /etc/mysql/conf.d/
 	END
-	for program in mysql mariadb; do
-		put "$name" /usr/lib/systemd/system/$program.service <<-END
-			[Service]
-			ExecStart=/usr/sbin/mysqld
-			User=mysql
-			UMask=0077
-			RestartSec=0.1
-			RestartPreventExitStatus=1
-		END
-	done
+	put "$name" "/usr/lib/systemd/system/${server%-*}.service" <<-END
+		[Service]
+		ExecStart=/usr/sbin/mysqld
+		User=mysql
+		UMask=0077
+		RestartSec=0.1
+		RestartPreventExitStatus=1
+	END
 	mkdir -p "$root/etc/mysql/conf.d"
 	on "$name" id mysql >/dev/null 2>&1 || on "$name" useradd --system --user-group --home-dir /var/lib/mysql --no-create-home mysql
 	on "$name" install -d -o mysql -g mysql /var/lib/mysql /var/run/mysqld /var/lib/mysql-files

@@ -50,7 +50,7 @@ installation() {
 	prints 'kingbus:kingbus:750 root:kingbus:750 root:kingbus:640 ' \
 		on k1 stat --printf '%U:%G:%a ' /var/lib/kingbus /etc/kingbus /etc/kingbus/kingbus.yaml
 	on k1 test -s "/usr/share/zsh/$zsh_functions/_kingbus"
-	prints '' on k1 systemd-analyze verify kingbus.service kingbus@shop.service kingbus-backup.{service,timer}
+	prints '' on k1 systemd-analyze verify kingbus.service kingbus@shop.service kingbus-{backup.{service,timer},compare.service}
 	on k1 systemctl start kingbus # with the settings of the package
 	await on k1 kingbus health --ready
 	on k1 systemctl stop kingbus

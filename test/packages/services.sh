@@ -95,7 +95,7 @@ hook() {
 	await prints $'after db1 r1\nafter r1 db1\nbefore db1 r1\nbefore r1 db1' sh -c 'sort /mnt/k?/var/lib/kingbus/hook.log'
 }
 
-# schedule HOST NODE ARCHIVE SERVERS follows docs/backup-schedule.md.
+# schedule HOST NODE ARCHIVE SERVERS sets the timer up by hand, as existing sites have.
 schedule() {
 	cp "/mnt/$2"/{etc/kingbus/keys/archive.key,root/backup.pw} "/mnt/$1/srv/"
 	on "$1" install -d -g mysql -m 750 /etc/kingbus-backup
@@ -123,7 +123,12 @@ backups() {
 
 backup_timer() {
 	install_package r1 new
-	schedule r1 k1 /srv/archive/mysql r1,db1
+	cp /mnt/k1/{etc/kingbus/keys/archive.key,root/backup.pw} /mnt/r1/root/
+	local command=(kingbus backup schedule --from r1,db1 --password-file /root/backup.pw --json
+		--archive file:///srv/archive/mysql --archive-identity-file /root/archive.key)
+	drop_in r1 kingbus-backup.timer '[Timer]' OnCalendar= OnActiveSec=1 AccuracySec=1
+	prints '*"changed": true*' on r1 "${command[@]}"
+	prints '*"changed": false*' on r1 "${command[@]}" --strict
 	backups r1 db1 k1
 }
 

@@ -13,9 +13,9 @@ import (
 func backupCommand(p cli.Process) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "backup",
-		Short: "Create, test, list and pin the backups in the archive",
-		Long: `Create, test, list and pin backups. A backup is a data directory of MySQL or MariaDB. It is
-stored beside the binlog in the archive, compressed and encrypted.
+		Short: "Create, schedule, test, list and pin the backups in the archive",
+		Long: `Create, schedule, test, list and pin backups. A backup is a data directory of MySQL or MariaDB.
+It is stored beside the binlog in the archive, compressed and encrypted.
 
 The commands need no node. They take the archive and its key from the settings file, or from
 --archive and --archive-identity-file.`,
@@ -23,6 +23,7 @@ The commands need no node. They take the archive and its key from the settings f
 	},
 		backupTestCommand(p),
 		backupCreateCommand(p),
+		backupScheduleCommand(p),
 		backupListCommand(p),
 		backupPinCommand(p),
 		backupUnpinCommand(p),

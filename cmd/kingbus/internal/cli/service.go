@@ -58,6 +58,11 @@ func (s *Setup) CheckVisible(flag, dir string) error {
 	if unitOf(s.Machine) == "" {
 		return nil
 	}
+	return CheckVisible(flag, dir)
+}
+
+// CheckVisible refuses a directory that the units of the package would not see.
+func CheckVisible(flag, dir string) error {
 	return cmp.Or(checkVisible(flag, dir), checkVisible(flag, Resolve(dir)))
 }
 

@@ -1,0 +1,54 @@
+package machine
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"unicode/utf8"
+)
+
+// environments has files, and what systemd 252 has given to a service for each.
+var environments = map[string]string{
+	"A=1\n#B=2\n ;C=3\nno assignment\n\n D = two  words \t\n": `A="1" D="two  words"`,
+	"A=1\r\nB=\"2\"\r\nC=\r\n":                                `A="1" B="2" C=""`,
+	`A="a \" \\ \$ \x # ' %"`:                                 `A="a \" \\ $ \\x # ' %"`,
+	`A='a \ " $' "b" c"d"`:                                    `A="a \\ \" $bc\"d\""`,
+	"A=\"one\nB=two\"\nC=3":                                   `A="one\nB=two" C="3"`,
+	"A=a\\\nb\\ \nB=\"c\\\nd\"":                               `A="ab " B="cd"`,
+	"A=a # no comment\nexport B=1\n1C=2\nA=2":                 `A="a # no comment" A="2"`,
+	"A=\"never closed\nB=2":                                   `A="never closed\nB=2"`,
+}
+
+func TestVariables(t *testing.T) {
+	for text, want := range environments {
+		var got []string
+		for _, v := range Variables(text) {
+			got = append(got, fmt.Sprintf("%s=%q", v.Name, v.Value))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%q: %s, want %s", text, got, want)
+		}
+	}
+}
+
+// FuzzVariables: any value survives the file, and an assignment can be replaced without changing another one.
+func FuzzVariables(f *testing.F) {
+	for text := range environments {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		all := Variables(text)
+		if !utf8.ValidString(text) {
+			return
+		}
+		if got := Variables(Assignment("A", text) + "\nB=1"); len(got) != 2 || got[0].Value != text {
+			t.Errorf("%q became %+v", text, got)
+		}
+		for i, v := range all {
+			again := Variables(text[:v.Start] + Assignment(v.Name, v.Value) + text[v.End:])
+			if len(again) != len(all) || again[i].Value != v.Value {
+				t.Errorf("%q: %+v, and after a change of %s: %+v", text, all, v.Name, again)
+			}
+		}
+	})
+}
