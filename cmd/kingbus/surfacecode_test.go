@@ -38,6 +38,7 @@ func ownJSON() map[string]any {
 		"archive probe":          binlogs.Probed{},
 		"backup create":          backups.Manifest{},
 		"backup list":            inspect.BackupList{},
+		"backup schedule":        binlogs.Scheduled{},
 		"backup test":            binlogs.TestedBackups{},
 		"config check":           setup.CheckedConfig{},
 		"config docs":            []setup.SettingDoc{},
