@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"net/http"
-	"slices"
 	"time"
 
 	"kingbus/internal/admin/api"
@@ -59,12 +58,6 @@ func newMatchView(m *search.Match) matchView {
 	return v
 }
 
-// burstView is what a connection did around a match. Command undoes it, or is "".
-type burstView struct {
-	*search.Burst
-	Command string
-}
-
 // Search shows the form of a search, and the result if the request has a query. It sends each match at
 // once, so the node keeps no page in memory. The search ends when the browser leaves the page.
 func (c *Console) Search(w http.ResponseWriter, r *http.Request) error {
@@ -76,7 +69,7 @@ func (c *Console) Search(w http.ResponseWriter, r *http.Request) error {
 	page := &searchPage{w: w, control: http.NewResponseController(w), view: view{
 		Title: "Search", Node: st.Cluster.Name, Session: visitor.Session, Page: searchView{form, visitor.MayRead},
 	}}
-	page.command = c.command
+	page.command, page.form = c.command, form
 	page.allow(searchTime + stall)
 	req, err := form.request(st.Now)
 	if err == nil && r.URL.RawQuery != "" {
@@ -101,6 +94,7 @@ type searchPage struct {
 	w        http.ResponseWriter
 	control  *http.ResponseController
 	view     view
+	form     searchForm
 	began    bool // the header and the form were sent
 	reported time.Time
 	done     *search.Summary
@@ -114,12 +108,7 @@ func (p *searchPage) line(l search.Line) error {
 	case l.Note != nil:
 		return p.write("note", l.Note)
 	case l.Around != nil:
-		v := burstView{Burst: l.Around}
-		if args := l.Around.Undo(); args != nil {
-			args = append(args, "--skip-changed", "--out", "undo.sql")
-			v.Command = p.command(slices.Insert(args, 0, "undo")...)
-		}
-		return p.write("around", v)
+		return p.write("around", p.newBurstView(l.Around))
 	case l.Done != nil:
 		p.done = l.Done
 	case time.Since(p.reported) >= progressEvery:

@@ -303,6 +303,44 @@ func TestSearchAround(t *testing.T) {
 	}
 }
 
+// TestSearchAroundLinks follows each link that stands in the place of flags.
+func TestSearchAroundLinks(t *testing.T) {
+	var asked search.Request
+	first := time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
+	s := returning(t, &asked, new(time.Now()), nil,
+		search.Line{Match: &search.Match{GTID: "0-1-5", Connection: 812}},
+		search.Line{Around: &search.Burst{
+			Of: "0-1-5", Connection: 812, Count: 2, Others: 1, Irreversible: 1, PauseSeconds: 2, First: first,
+			Last: first.Add(time.Second),
+		}},
+		search.Line{Around: &search.Burst{Of: "0-1-2", Connection: 9, Unknown: search.UnknownBusy}},
+		search.Line{Done: &search.Summary{Matches: 1}})
+	page := get(s, "/console/search?table=users&since=1h").Body.String()
+	for _, text := range []string{`id="match-0-1-5"`, `data-match="match-0-1-5"`, "from 2026-01-31 12:00:00 UTC"} {
+		if !strings.Contains(page, text) {
+			t.Errorf("the page lacks %q:\n%s", text, page)
+		}
+	}
+	links := all(regexp.MustCompile(`href="(/console/search\?[^"]*)"`), page)
+	if len(links) != 3 || strings.Contains(page, "--connection") || strings.Contains(page, "--pause") {
+		t.Fatalf("the page has the links %q, or flags:\n%s", links, page)
+	}
+	follow := func(link string) search.Request {
+		get(s, html.UnescapeString(link))
+		return asked
+	}
+	if r := follow(links[0]); r.PauseSeconds != 10 || len(r.Tables) != 1 {
+		t.Errorf("the link for a longer pause asks for %+v", r)
+	}
+	if r := follow(links[1]); len(r.Connections) != 1 || len(r.Tables) != 0 || !r.Since.Equal(first) ||
+		!r.Until.Equal(first.Add(2*time.Second)) {
+		t.Errorf("the link for the time span asks for %+v", r)
+	}
+	if r := follow(links[2]); len(r.Connections) != 1 || len(r.Tables) != 0 || r.SinceSecondsAgo == nil {
+		t.Errorf("the link for the connection asks for %+v", r)
+	}
+}
+
 func TestReadableCells(t *testing.T) {
 	got := readable([]viewer.Value{
 		{Text: "0x4142", Readable: true}, {Text: "0x414…", Cut: true, Readable: true}, {Text: "0x4142"},

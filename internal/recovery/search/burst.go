@@ -1,7 +1,6 @@
 package search
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -229,52 +228,3 @@ func (b *Burst) Undo() []string {
 }
 
 func (b *Burst) pause() time.Duration { return time.Duration(b.PauseSeconds * float64(time.Second)) }
-
-// Heading describes the burst for people.
-func (b *Burst) Heading() string {
-	switch {
-	case b.Unknown == UnknownConnection:
-		return fmt.Sprintf("The binlog does not name the connections around %s, so it is unknown which transactions "+
-			"belong together. MariaDB logs connections from 11.5 on.", b.Of)
-	case b.Unknown == UnknownBusy:
-		return fmt.Sprintf("Connection %d was busy all the time around %s. It may belong to a pool and serve many "+
-			"people, so it is unknown which transactions belong together. If it ran one long job, select that with "+
-			"--connection %[1]d, --since and --until.", b.Connection, b.Of)
-	case b.Unknown != "":
-		return fmt.Sprintf("It is unknown which transactions belong to %s.", b.Of)
-	case b.Count == 1:
-		return fmt.Sprintf("Connection %d committed %s at %s, and nothing else within %s.", b.Connection, b.Of,
-			timeText(b.First), b.pause())
-	}
-	return fmt.Sprintf("Connection %d committed %d transactions around %s, from %s to %s, without a pause of more "+
-		"than %s.", b.Connection, b.Count, b.Of, timeText(b.First), timeText(b.Last), b.pause())
-}
-
-// Caveats returns what people must know before they undo the burst, as sentences.
-func (b *Burst) Caveats() (list []string) {
-	if b.More {
-		list = append(list, "Some of the tables or rows are not counted.")
-	}
-	if b.Others > 0 {
-		list = append(list, fmt.Sprintf("The connection has further transactions within %s, beyond a pause: %d. If "+
-			"they belong to the mistake, raise --pause. If the connection belongs to a pool, check that the rows "+
-			"above are the work of one person.", windowPauses*b.pause(), b.Others))
-	}
-	if b.Open {
-		list = append(list, "The binlog ends or begins too near these transactions to show a pause, so some may be "+
-			"missing. If they are new, search again.")
-	}
-	span := fmt.Sprintf("--connection %d --since %s --until %s", b.Connection, timeText(b.First),
-		timeText(b.Last.Add(time.Second)))
-	switch {
-	case b.Irreversible > 0 && b.Count == 1:
-		list = append(list, "The binlog lacks the old rows of DDL, TRUNCATE and statement format. For those, "+
-			"`kingbus undo` prints the way with a backup.")
-	case b.Irreversible > 0:
-		list = append(list, "They include DDL, TRUNCATE, statement format or a rollback, which an undo cannot "+
-			"reverse. To choose among them, search with "+span+".")
-	case b.Count > maxNames:
-		list = append(list, "They are too many to name in a command. Undo them with "+span+".")
-	}
-	return list
-}

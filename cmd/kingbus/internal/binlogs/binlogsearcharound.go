@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -52,7 +53,7 @@ func (o *searchOutput) printBursts() error {
 }
 
 func writeBurst(out io.Writer, b *search.Burst, undo func(...string) string) {
-	fmt.Fprintf(out, "\n%s\n", cli.Printable(b.Heading()))
+	fmt.Fprintf(out, "\n%s\n", cli.Printable(b.Heading(time.RFC3339).String()))
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	if len(b.Tables) > 0 {
 		fmt.Fprint(w, "  TABLE\tINSERTED\tUPDATED\tDELETED\n")
@@ -61,8 +62,8 @@ func writeBurst(out io.Writer, b *search.Burst, undo func(...string) string) {
 		fmt.Fprintf(w, "  %s\t%d\t%d\t%d\n", cli.Printable(t.Schema+"."+t.Name), t.Inserted, t.Updated, t.Deleted)
 	}
 	_ = w.Flush() // the caller writes to a builder
-	for _, text := range b.Caveats() {
-		fmt.Fprintln(out, cli.Printable(text))
+	for _, caveat := range b.Caveats() {
+		fmt.Fprintln(out, cli.Printable(caveat.String()))
 	}
 	if args := b.Undo(); args != nil {
 		fmt.Fprintf(out, "If that is the mistake, this writes a script to undo all of it:\n  %s\n", undo(args...))

@@ -179,5 +179,8 @@ function live() {
 	open();
 }
 
+// A search reads the transactions around its matches last, but people expect them beside each match.
+for (const box of document.querySelectorAll(".around")) byId(box.dataset.match)?.after(box);
+
 if (byId("live")) live();
 if (byId("latency")) refresh();
