@@ -46,7 +46,7 @@ func OfDonor(c Case, b Backup) Findings {
 
 // OnlyThere reports whether a finding of OfDonor is about a setting, which the replicas of the server need not have.
 func (f Finding) OnlyThere() bool {
-	return slices.Contains([]string{"log_bin", "replication_filter", "clone_plugin", "system_tablespace"}, f.ID)
+	return slices.Contains([]string{"log_bin", ReplicationFilter, "clone_plugin", "system_tablespace"}, f.ID)
 }
 
 const (

@@ -51,20 +51,6 @@ func otherChannels(c *Case) (all Findings) {
 	return all
 }
 
-func replicationFilter(c *Case) Findings {
-	const column = "Replicate_Ignore_Server_Ids"
-	filters, ignored := c.Channel.Filters(), c.Channel[column]
-	next := "to make it a candidate, remove the filter, and copy the data to it again. To keep it, " + c.exclude()
-	if c.Backup != nil {
-		next = "it lacks data, so copy another server"
-	} else if ignored != "" && slices.Contains(strings.Split(ignored, ", "), c.Source.Variables["server_id"]) {
-		filters = append(filters, column+" = "+ignored)
-	}
-	return when(len(filters) > 0, Finding{
-		Text: "it has a replication filter, " + strings.Join(filters, ", "), Next: next,
-	})
-}
-
 func replicationDelay(c *Case) Findings {
 	sql := []string{
 		"STOP REPLICA SQL_THREAD FOR CHANNEL ''", "CHANGE REPLICATION SOURCE TO SOURCE_DELAY = 0 FOR CHANNEL ''",

@@ -26,6 +26,8 @@ type Distrust struct {
 	HiddenErrant HiddenErrant
 	// Partial is zero unless it has replicated with table grants.
 	Partial Partial
+	// Filtered is zero unless it has had a replication filter.
+	Filtered Filtered
 }
 
 // Partial identifies the mark of a server that has replicated with the table grants of a user.
@@ -68,7 +70,7 @@ func (d Distrust) Gate(use Effect, name string, maria bool) (all Findings) {
 		c.Backup = &Backup{}
 	}
 	for _, r := range rules {
-		distrusts := r.replica&gated != 0 || r.id == CrashedRelaxed
+		distrusts := r.replica&gated != 0 || r.id == CrashedRelaxed || r.id == RemovedFilter
 		if !distrusts || r.replica&use == 0 {
 			continue
 		}

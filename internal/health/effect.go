@@ -85,7 +85,8 @@ func (f Finding) Line() string {
 	if f.Next != "" {
 		line += " (" + f.Next + ")"
 	}
-	named := slices.Contains([]string{CrashedUnsynced, CrashedRelaxed, PartialReplica, RowsDiffer}, f.ID) // see its Next
+	// The Next of these findings has the command.
+	named := slices.Contains([]string{CrashedUnsynced, CrashedRelaxed, PartialReplica, RowsDiffer, RemovedFilter}, f.ID)
 	if f.Acceptable && f.Has(BlocksSwitchover|BlocksCopy) && !named {
 		line += ". If that is intended, run `" + f.AcceptCommand() + "`"
 	}

@@ -22,12 +22,12 @@ func priorityNever(c *Case) Findings { return when(c.Never, Excluded(c.Name)) }
 // OnlyForCandidates reports whether a finding is no fault at a replica that never becomes the source.
 func OnlyForCandidates(id string) bool {
 	return slices.Contains([]string{
-		PriorityNever, "replication_delay", "replication_filter", "other_channel", "log_bin", "log_replica_updates",
+		PriorityNever, "replication_delay", ReplicationFilter, "other_channel", "log_bin", "log_replica_updates",
 		"other_binlog_filter", "binlog_format", "binlog_row_image", "binlog_row_metadata", "binlog_row_value_options",
 		"binlog_expire_logs_seconds", "binlog_error_action", "sync_binlog", "innodb_flush_log_at_trx_commit",
 		"other_settings", "refuses_writes", SemiSyncPlugin, ServerLocked, "events_stay_disabled",
 		"lower_limits", NoAccount, "other_accounts", "accounts_not_compared", NewerVersion, PartialReplica,
-		RelaxedFailover,
+		RelaxedFailover, RemovedFilter,
 		"other_events", "other_variables", "other_installed", "cold_logins", "installed_not_compared",
 	}, id)
 }

@@ -200,6 +200,7 @@ func incidentSettings() []Record {
 			Setting, PartialKey, 8, map[string]uint16{"copy_files": CopyFiles},
 			"the servers that have replicated with table grants",
 		},
+		{Setting, FilteredKey, Filtered, nil, "the replicas that have had a replication filter"},
 		{Setting, HiddenKey, HiddenErrant, nil, "the MariaDB servers whose GTID state hides errant transactions"},
 		{Setting, DifferencesKey, Differences, nil, "the pairs of servers whose rows have differed in a comparison"},
 		{Setting, "compared/", Differences, nil, "the last comparison of a managed server with the source, by name"},
@@ -244,6 +245,12 @@ const DifferencesKey = "differences"
 
 // Differences is the data format of DifferencesKey.
 const Differences = 11
+
+// FilteredKey is the setting with the replicas that have had a filter. The archive has a copy, for backups.
+const FilteredKey = "filtered"
+
+// Filtered is the data format of FilteredKey.
+const Filtered = 11
 
 // NeedsKey is the setting that ends the ranges of earlier backups. The archive has a copy, for their list.
 const NeedsKey = "replay-needs"

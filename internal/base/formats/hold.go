@@ -29,6 +29,7 @@ func Waiting(format uint16) (out []string) {
 		{LeaderStarts, "the options that keep the shutdown of a MariaDB replica from hanging"},
 		{Heard, "the automatic failover of a source that returns from a power loss with a short binlog"},
 		{ArchivedClock, "the source's clock in the archive"},
+		{Filtered, "the record of a replication filter that was removed"},
 		{Drifts, "the lasting record of a failed backup test, and the preference for backups of known servers"},
 		{Differences, "the record of `kingbus server compare`, and the finding about different rows"},
 		{FinalArchive, "the record of `kingbus server leave` that the archive ends on purpose"},

@@ -22,6 +22,7 @@ func protections() []protection {
 		{VariablesKey, "kingbus_primary_networks", []string{""}},
 		{VariablesKey, "kingbus_loopback_clients", []string{"auto", "keep"}},
 		{PartialKey, "uuid", nil},
+		{FilteredKey, "uuid", nil},
 		{"crashed/", "", nil},
 		{RelaxedKey, "crash", nil},
 		{HiddenKey, "uuid", nil},

@@ -39,7 +39,8 @@ type Fleet struct {
 
 // New returns a Fleet.
 func New(s Stream, h Host, dial mysqlctl.Dialer) *Fleet {
-	return &Fleet{Store: roster.NewStore(s), Stream: s, Host: h, Dial: dial, poller: &poller{}}
+	p := &poller{comparing: make(chan struct{}, mostComparing)}
+	return &Fleet{Store: roster.NewStore(s), Stream: s, Host: h, Dial: dial, poller: p}
 }
 
 // Close closes the lasting connections. A later use opens them again.

@@ -108,6 +108,7 @@ func (f *Fleet) List(ctx context.Context) ([]Listed, error) {
 	}
 	list, err := r.list(ctx, instance.Tables|instance.LockTrial|instance.Installed, ofSource)
 	r.noteAllRelaxed(ctx, list) // what an operator has seen is on record
+	r.markFiltered(ctx, list)
 	return list, err
 }
 

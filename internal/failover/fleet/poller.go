@@ -13,7 +13,7 @@ import (
 
 // poller has a node's one lasting connection to each managed server, and what is too costly to read each
 // time. The regular work of the leader, the console and load balancers share it. A command and a step of a
-// switch log in themselves. The zero value is ready to use.
+// switch log in themselves.
 type poller struct {
 	pool     mysqlctl.Pool
 	progress progress
@@ -21,6 +21,8 @@ type poller struct {
 	bookmarks sync.Map
 	// late has a lateBinlog by address.
 	late sync.Map
+	// comparing has a value for each running MissingTables.
+	comparing chan struct{}
 
 	mu      sync.Mutex
 	filters map[string]instance.LastFilter // by address

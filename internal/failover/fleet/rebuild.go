@@ -57,6 +57,9 @@ func (f *Fleet) NoteCopy(ctx context.Context, s, donor mysqlctl.Server, copied g
 		if err := f.differenceCopy(ctx, c, s, donor, copied); err != nil {
 			return err
 		}
+		if err := f.filteredCopy(ctx, c, s, copied); err != nil {
+			return err
+		}
 		return f.partialCopy(ctx, c, s, copied)
 	})
 }

@@ -289,7 +289,8 @@ func (p *Plan) planLeft(s *server) {
 			l.Text, l.SQL, l.Next = "it loses "+strings.Join(l.Config, " and ")+" when it restarts", nil, ""
 		case s != p.source() && s.Priority.Rank() == 0 && health.OnlyForCandidates(l.ID):
 			continue
-		case (l.ID == "replication_delay" || l.ID == "replication_filter") && s.peculiarity() != "" && p.hasCandidate():
+		case (l.ID == "replication_delay" || l.ID == health.ReplicationFilter) && s.peculiarity() != "" &&
+			p.hasCandidate():
 			continue // warnOfReplica has named it
 		case !l.Has(health.Lacking):
 			p.owe("%s: %s", s.Name, l.Line())

@@ -172,6 +172,9 @@ func (j *Rejoiner) AttachServer(
 		if err := j.fleet.EndDifferences(ctx, c, server); err != nil {
 			return err
 		}
+		if err := j.fleet.UnmarkFiltered(ctx, c, server); err != nil {
+			return err
+		}
 		if refusal := roster.RewoundIn(now(), st.Executed); refusal != nil {
 			return roster.CopyAdvice(server.Name, c.MariaDB(), errors.New(refusal.Reason))
 		}

@@ -31,6 +31,7 @@ func (r *Roster) Distrust(s mysqlctl.Server, seen Observed) health.Distrust {
 	d.NonTransactional = r.Of(s.Name).Crashed
 	d.HiddenErrant = r.Hidden(s.UUID).Reason()
 	d.Partial = r.Partial(s.UUID).Reason()
+	d.Filtered = r.Filtered(s.UUID).Reason()
 	if err := r.Barred(s); err != nil {
 		d.Rewinding = err.Error()
 	}

@@ -17,7 +17,7 @@ import (
 // all servers. It ends with a rebuild, or when an operator accepts its finding.
 
 // reasons has a row for each reason.
-var reasons = []anyReason{unsynced, relaxed, partial, hidden, differing}
+var reasons = []anyReason{unsynced, relaxed, partial, filtered, hidden, differing}
 
 var (
 	unsynced = reason[Unsynced]{key: formats.UnsyncedKey, finding: health.CrashedUnsynced, gates: true}
@@ -28,6 +28,7 @@ var (
 	hidden  = reason[Hidden]{key: formats.HiddenKey, gates: true}
 	// A Difference is about two servers, so both UUIDs are its identity.
 	differing = reason[Difference]{key: formats.DifferencesKey, finding: health.RowsDiffer}
+	filtered  = reason[Filtered]{key: formats.FilteredKey, finding: health.RemovedFilter, limit: maxFiltered}
 )
 
 // reason describes one list. Its records have the type T.

@@ -19,6 +19,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[[]Unsynced](t, formats.Setting, formats.UnsyncedKey)
 	formattest.Check[[]Relaxed](t, formats.Setting, formats.RelaxedKey)
 	formattest.Check[[]Partial](t, formats.Setting, formats.PartialKey)
+	formattest.Check[[]Filtered](t, formats.Setting, formats.FilteredKey)
 	formattest.Check[[]Hidden](t, formats.Setting, formats.HiddenKey)
 	formattest.Check[[]Difference](t, formats.Setting, formats.DifferencesKey)
 	formattest.Check[Comparison](t, formats.Setting, comparedPrefix)

@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/source"
 )
@@ -71,6 +72,9 @@ func (m *Commands) DryRun(ctx context.Context, want roster.Switch) (roster.Switc
 		sw.Warnings = append(sw.Warnings, subject+warning)
 	}
 	if !want.Failover && !want.Promoted {
+		for _, f := range m.fleet.MissingTables(ctx, from, l).Open().Without(health.Remark) {
+			sw.Warnings = append(sw.Warnings, subject+f.Line())
+		}
 		sw.Warnings = append(sw.Warnings, m.writeWarnings(ctx, from)...)
 	}
 	return sw, nil

@@ -42,6 +42,10 @@ var distrusted = map[string]func(*fakeCluster, *fake) map[string]json.RawMessage
 	"Partial": func(_ *fakeCluster, s *fake) map[string]json.RawMessage {
 		return map[string]json.RawMessage{formats.PartialKey: meta.Encode([]roster.Partial{{ID: "a", UUID: s.UUID}})}
 	},
+	"Filtered": func(_ *fakeCluster, s *fake) map[string]json.RawMessage {
+		mark := roster.Filtered{ID: "a", UUID: s.UUID}
+		return map[string]json.RawMessage{formats.FilteredKey: meta.Encode([]roster.Filtered{mark})}
+	},
 	"HiddenErrant": func(_ *fakeCluster, s *fake) map[string]json.RawMessage {
 		proof := roster.Hidden{UUID: s.UUID, GTID: "0-1-6"}
 		return map[string]json.RawMessage{formats.HiddenKey: meta.Encode([]roster.Hidden{proof})}
@@ -61,6 +65,7 @@ var refusedUses = map[string]string{
 	"none": "", "Rewinding": allUses, "Removed": allUses, "Crash": allUses, "Partial": allUses,
 	"HiddenErrant":     allUses,
 	"SkipsSyncs":       "backup",
+	"Filtered":         "switchover failover donor backup",
 	"Relaxed":          "switchover failover donor backup",
 	"NonTransactional": "",
 }

@@ -124,6 +124,7 @@ func (in *Inspector) inspectServers(ctx context.Context, f *logins.Following) (s
 		return in.inspectUnmanaged(ctx, f)
 	}
 	list, err := in.Fleet.List(ctx)
+	in.addMissingTables(ctx, current, list)
 	for _, l := range list {
 		s := check.Server{
 			Name: l.Name, Address: l.Address(), Managed: true, Error: verdict.Plain(l.Error), Findings: l.Findings,
@@ -136,6 +137,20 @@ func (in *Inspector) inspectServers(ctx context.Context, f *logins.Following) (s
 		}
 	}
 	return servers, err
+}
+
+// addMissingTables adds to the findings of the replicas which tables they lack, if the source has answered.
+func (in *Inspector) addMissingTables(ctx context.Context, source mysqlctl.Server, list []fleet.Listed) {
+	if !slices.ContainsFunc(list, func(l fleet.Listed) bool { return l.Source && l.Name == source.Name }) {
+		return
+	}
+	var asked sync.WaitGroup
+	for i, l := range list {
+		if !l.Source {
+			asked.Go(func() { list[i].Findings = append(l.Findings, in.Fleet.MissingTables(ctx, source, l)...) })
+		}
+	}
+	asked.Wait()
 }
 
 // inspectUnmanaged asks a source that is not managed, with the account for replication.

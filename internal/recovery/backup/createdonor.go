@@ -32,6 +32,8 @@ type donor struct {
 	zone    string
 	seen    time.Time // after its state was read
 	started int64     // the mysqlctl.Conn.StartTime
+	// followed is the source that the archive names.
+	followed stream.Source
 	// outranked means that only another machine can copy a better donor.
 	outranked bool
 }
@@ -95,6 +97,7 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		if d.rank() == staleServer && d.state.Channel != nil {
 			c.Warn(d.Name + " does not replicate, or is far behind, so the backup has old data")
 		}
+		c.compareTables(ctx, d, all)
 		zone, warning := commonZone(all)
 		c.manifest.TimeZone = zone
 		if warning != "" {
@@ -173,6 +176,9 @@ func (a *Archive) trusts(ctx context.Context, st instance.State, now stream.Stat
 	// The position of a MariaDB's copy no longer shows removed transactions.
 	seen := roster.Observed{Removed: roster.RewoundIn(now, st.Executed)}
 	reasons := roster.Read(meta.Settings{Values: state.Settings}).Distrust(mysqlctl.Server{UUID: st.UUID}, seen)
+	if st.UUID == mysqlctl.UUIDOf(now.Source) { // whatever the source lacks, it needs backups
+		reasons.Filtered = health.Filtered{}
+	}
 	if err := reasons.Gate(health.BlocksBackup, "NAME", st.MariaDB()).Refusal(); err != nil {
 		return fmt.Errorf("%w. Meanwhile, copy another server", err)
 	}
@@ -232,7 +238,7 @@ func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error
 			return err
 		}
 	}
-	c.History = n
+	c.History, d.followed = n, now.Source
 	return c.noteRole(ctx, a, d, now.Source)
 }
 

@@ -27,6 +27,7 @@ func publicSettings() []string {
 		stream.OwnFilesKey,
 		formats.UnsyncedKey, // a backup asks no node
 		formats.PartialKey,
+		formats.FilteredKey,
 		formats.RelaxedKey,
 		formats.HiddenKey,
 		formats.DifferencesKey,
