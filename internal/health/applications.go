@@ -269,7 +269,8 @@ func accountsNotCompared(c *Case) Findings {
 	})
 }
 
-const optionsAdvice = "`kingbus server options` prints the source's values as lines for my.cnf"
+const optionsAdvice = "On the source's machine, `kingbus server options --all` prints its options, which " +
+	"`kingbus server install --options FILE` installs on the replica's machine"
 
 func otherSettings(c *Case) (all Findings) {
 	names := sysvar.With(sysvar.Statements)

@@ -28,7 +28,7 @@ func otherVariables(c *Case) Findings {
 	slices.Sort(names)
 	return when(len(names) > 0, Finding{
 		Text:   "these variables differ from those of the source, which may affect applications: " + some(names),
-		Detail: strings.Join(names, ", "), Next: "compare SHOW GLOBAL VARIABLES at both servers",
+		Detail: strings.Join(names, ", "), Next: "compare SHOW GLOBAL VARIABLES at both servers. " + optionsAdvice,
 	})
 }
 
@@ -60,15 +60,21 @@ func otherInstalled(c *Case) (all Findings) {
 }
 
 func installedNotCompared(c *Case) Findings {
+	_, unprobed := c.Hidden(instance.Handshake)
+	all := when(unprobed, Finding{
+		Unknown: true, Next: "check again in a minute, with an account that has " + c.ExemptingGrant(),
+		Text: "it is unknown whether it ignores the character set that clients announce, because a second login " +
+			"has failed, or init_connect has changed that session",
+	})
 	var grants []string
 	for _, table := range c.Inventory.Denied {
 		grants = append(grants, "GRANT SELECT ON "+table+" TO "+c.Account)
 	}
-	return when(len(grants) > 0 && !(c.Managing && len(c.Grants.Missing(c.ManagingGrants())) > 0), Finding{
+	return append(all, when(len(grants) > 0 && !(c.Managing && len(c.Grants.Missing(c.ManagingGrants())) > 0), Finding{
 		Unknown: true, SQL: c.ofAccount(grants...),
 		Text: "the comparison of servers can miss components, loadable functions, and clients without TLS, because " +
 			"the account " + c.Account + " may not read " + strings.Join(c.Inventory.Denied, ", "),
-	})
+	})...)
 }
 
 // coldLogins names the accounts whose logins may depend on the cache of the source. No server shows that cache, or

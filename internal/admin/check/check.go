@@ -130,7 +130,7 @@ func (r Report) Only(wanted []health.Goal) Report {
 // WithUnused returns a report in which some goals do not count for the answer. Their findings stay.
 func (r Report) WithUnused(unused ...health.Goal) Report {
 	r.Unused = unused
-	r.Answer = r.Only(slices.DeleteFunc(health.Goals(), r.IsUnused)).Answer
+	r.Answer = r.Only(slices.DeleteFunc(append(health.Goals(), health.Alike), r.IsUnused)).Answer
 	return r
 }
 

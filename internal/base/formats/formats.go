@@ -395,7 +395,7 @@ func objects() []Record {
 			"a lasting copy of the first state with each history or import",
 		},
 		{
-			Object, "backups/ID/details", Backups, map[string]uint16{"events": 8},
+			Object, "backups/ID/details", Backups, map[string]uint16{"events": 8, "defaults": 11},
 			"the tables and the variables of a backup",
 		},
 		{

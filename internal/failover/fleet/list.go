@@ -106,7 +106,7 @@ func (f *Fleet) List(ctx context.Context) ([]Listed, error) {
 			ofSource |= instance.Keyless
 		}
 	}
-	list, err := r.list(ctx, instance.Tables|instance.LockTrial|instance.Installed, ofSource)
+	list, err := r.list(ctx, instance.Tables|instance.LockTrial|instance.Installed|instance.Handshake, ofSource)
 	r.noteAllRelaxed(ctx, list) // what an operator has seen is on record
 	r.markFiltered(ctx, list)
 	return list, err

@@ -58,7 +58,7 @@ func (f *Fleet) Asking(filterTime time.Duration) (r Reader, done func()) {
 // Read reads a server. It asks for the binlog filter only once for each start of the server.
 func (r Reader) Read(ctx context.Context, s mysqlctl.Server, parts instance.Part) (st instance.State, err error) {
 	first := parts &^ (instance.BinlogFilter | instance.Users | instance.Tables | instance.Schema | instance.Keyless |
-		instance.Installed)
+		instance.Installed | instance.Handshake)
 	if parts&instance.BinlogFilter != 0 {
 		first |= instance.Uptime
 	}
@@ -72,8 +72,10 @@ func (r Reader) Read(ctx context.Context, s mysqlctl.Server, parts instance.Part
 	if err == nil && parts&instance.Users != 0 {
 		r.addUsers(ctx, s, &st)
 	}
-	if err == nil && parts&instance.Installed != 0 {
-		_ = r.add(ctx, s, &st, instance.Installed, CheckTime) // the state says that it is hidden
+	for _, compared := range []instance.Part{instance.Installed, instance.Handshake} {
+		if err == nil && parts&compared != 0 {
+			_ = r.add(ctx, s, &st, compared, CheckTime) // the state says that it is hidden
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(2*r.filterTime, SlowTime)) // for the slow parts together
 	defer cancel()

@@ -43,7 +43,42 @@ type Client interface {
 }
 
 // binlogClient is a *wire.Client that can read the binlog.
-type binlogClient struct{ *wire.Client }
+type binlogClient struct {
+	*wire.Client
+	// login is nil for a connection that this package has not opened.
+	login *login
+}
+
+// login is how a connection was opened.
+type login struct {
+	dialer *dialer.Dialer
+	target dialer.Target
+	cfg    wire.ClientConfig
+}
+
+// CollationAfterLogin implements instance.Relogin.
+func (c binlogClient) CollationAfterLogin(ctx context.Context, id uint16) (string, error) {
+	if c.login == nil {
+		return "", errors.ErrUnsupported
+	}
+	cfg := c.login.cfg
+	cfg.Collation = id
+	other, err := c.login.dialer.DialFor(ctx, c.login.target, cfg)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = other.Quit() }() // the session has only read
+	v, err := instance.Show(ctx, other, "SHOW SESSION VARIABLES LIKE 'collation_connection'")
+	return v["collation_connection"], err
+}
+
+// CollationAfterLogin implements instance.Relogin.
+func (c Conn) CollationAfterLogin(ctx context.Context, id uint16) (string, error) {
+	if again, can := c.Client.(instance.Relogin); can {
+		return again.CollationAfterLogin(ctx, id)
+	}
+	return "", errors.ErrUnsupported
+}
 
 func (c binlogClient) CopyTransactions(ctx context.Context, want gtid.Set, w io.Writer) error {
 	return c.copySpan(ctx, want, source.Span{}, w)
@@ -83,7 +118,7 @@ type Conn struct {
 }
 
 // Over returns a Conn for a client that has logged in. It is only for methods that read.
-func Over(c *wire.Client) Conn { return Conn{Client: binlogClient{c}} }
+func Over(c *wire.Client) Conn { return Conn{Client: binlogClient{Client: c}} }
 
 // Dialer connects to a managed server.
 type Dialer func(ctx context.Context, s Server) (Client, error)
@@ -155,7 +190,7 @@ func (n Network) dial(
 	if err != nil {
 		return nil, fmt.Errorf(neterr.Server, s.Name, s.Address(), err)
 	}
-	return binlogClient{c}, nil
+	return binlogClient{c, &login{d, target, cfg}}, nil
 }
 
 // otherHello is the error of crypto/tls for the answer to another client. It has no type.

@@ -1,10 +1,14 @@
 package instance
 
 import (
+	"context"
+	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
 	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/mysql/sysvar"
 	"kingbus/internal/mysql/version"
 )
 
@@ -65,6 +69,41 @@ func (s State) ExemptingGrant() string {
 func (s State) Exempts(g Grants) bool {
 	super := len(g.Missing("SUPER")) == 0 && (!s.MariaDB() || !s.Release().AtLeast(11, 0, 0))
 	return super || len(g.Missing(s.ExemptingGrant())) == 0
+}
+
+// Relogin is a connection that can log in a second time.
+type Relogin interface {
+	// CollationAfterLogin announces a collation at a new login, and returns the one that this session gets.
+	CollationAfterLogin(ctx context.Context, id uint16) (string, error)
+}
+
+var setsCharset = regexp.MustCompile(`(?i)names|char|collat|call`)
+
+// readHandshake logs in with a collation that no server has as its default. A failure only hides the part, because
+// the first connection still works.
+func (s *State) readHandshake(ctx context.Context, c Conn) error {
+	const rareID, rare = 241, "utf8mb4_esperanto_ci"
+	value := "ON"
+	again, can := c.(Relogin)
+	switch {
+	case s.Release().MySQLAtLeast(8, 3, 0): // it has no such option
+	case !can || !s.Controllable():
+		s.Known &^= Handshake
+		return nil
+	default:
+		got, err := again.CollationAfterLogin(ctx, rareID)
+		byInitConnect := setsCharset.MatchString(s.Variables["init_connect"]) && !s.Exempts(s.Grants)
+		if err != nil || got != rare && byInitConnect {
+			s.Hide(Handshake, "")
+			return nil //nolint:nilerr // see above
+		}
+		if got != rare {
+			value = "OFF"
+		}
+	}
+	s.Variables = maps.Clone(s.Variables) // copies of the state share the map
+	s.Variables[sysvar.Handshake] = value
+	return nil
 }
 
 // Unblock returns the SQL with which a server of a version admits blocked hosts again. The version may be "".

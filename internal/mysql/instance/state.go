@@ -74,6 +74,8 @@ const (
 	Keyless
 	// Installed is the Inventory. It needs Settings, and waits a second for a lock.
 	Installed
+	// Handshake adds sysvar.Handshake to the variables. It needs Settings and Privileges, and another login.
+	Handshake
 )
 
 // State is what a server has shown to one account. A field is valid only if its part is known.
@@ -180,6 +182,7 @@ var readers = []struct {
 	{BinlogFilter, (*State).readFilter}, {Tables, (*State).readTables}, {Detached, (*State).readDetached},
 	{Sessions, (*State).readSessions}, {Users, (*State).readUsers}, {Clients, (*State).readClients},
 	{Schema, (*State).readSchema}, {Keyless, (*State).readKeyless}, {Installed, (*State).readInstalled},
+	{Handshake, (*State).readHandshake},
 }
 
 // optional are the parts that any error of the server only hides. A failover works without them.

@@ -3,7 +3,6 @@ package instance
 import (
 	"context"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 )
@@ -96,22 +95,15 @@ func (s State) ReadStorage(ctx context.Context, c Conn) (st Storage, _ error) {
 	return st, err
 }
 
-// ReadChanged returns the global variables that do not have their compiled default, without secrets. It
-// needs Settings.
-func (s State) ReadChanged(ctx context.Context, c Conn) (map[string]string, error) {
-	query := "SELECT variable_name FROM performance_schema.variables_info WHERE variable_source <> 'COMPILED'"
+// ReadChanged returns the names of the global variables that do not have their compiled default. MariaDB misses some
+// of those from option files, such as the time zone. With sinceStart, it returns only those that SQL has set.
+func ReadChanged(ctx context.Context, c Conn, sinceStart bool) ([]string, error) {
+	from, origin := "performance_schema.variables_info WHERE variable_source", "NOT IN ('COMPILED', 'COMPILE-TIME', 'AUTO')"
 	if c.MariaDB() {
-		query = "SELECT LOWER(variable_name) FROM information_schema.system_variables " +
-			"WHERE global_value_origin NOT IN ('COMPILE-TIME', 'AUTO')"
+		from = "information_schema.system_variables WHERE global_value_origin"
 	}
-	names, err := Column(ctx, c, query)
-	changed := map[string]string{}
-	for _, name := range names {
-		if s.Has(name) && !secretVariable.MatchString(name) {
-			changed[name] = s.Variables[name]
-		}
+	if sinceStart {
+		origin = "IN ('DYNAMIC', 'PERSISTED', 'SQL')"
 	}
-	return changed, err
+	return Column(ctx, c, "SELECT LOWER(variable_name) FROM "+from+" "+origin)
 }
-
-var secretVariable = regexp.MustCompile(`secret|_(password|pwd|auth|token|filekey)$`)

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -48,6 +47,7 @@ var unusual = map[string]string{
 	"completion_type": "CHAIN", "transaction_isolation": "READ-COMMITTED", "tx_isolation": "READ-COMMITTED",
 	"lc_time_names": "de_DE", "max_allowed_packet": "33554432", "max_statement_time": "600.500000",
 	"max_execution_time": "600000", "max_user_connections": "50",
+	"character_set_collations": "utf8mb4=utf8mb4_bin", "auto_increment_increment": "3",
 }
 
 func otherValue(t *testing.T, name, value string) string {
@@ -144,9 +144,13 @@ func variablesOf(t *testing.T, server *mysqltest.Instance) map[string]string {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	variables, err := instance.Show(t.Context(), c, "SHOW GLOBAL VARIABLES")
+	res, err := c.Query(t.Context(), "SHOW GLOBAL VARIABLES")
 	if err != nil {
 		t.Fatal(err)
+	}
+	variables := map[string]string{}
+	for _, row := range res.Rows {
+		variables[strings.ToLower(string(row[0]))] = string(row[1])
 	}
 	return variables
 }

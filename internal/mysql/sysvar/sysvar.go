@@ -38,6 +38,8 @@ type row struct {
 	is    Trait
 	// replay and copy are the values for ForReplay and ForCopy, or "".
 	replay, copy string
+	// stays is the result of NeverCopied.
+	stays string
 }
 
 // With returns the variables that have one of some traits, in the order of the table.
@@ -52,14 +54,19 @@ func With(t Trait) (names []string) {
 
 // Is reports whether the first row that matches a variable has one of some traits.
 func Is(name string, t Trait) bool {
-	for _, r := range table {
+	r, _ := find(table, name)
+	return r.is&t != 0
+}
+
+func find(rows []row, name string) (row, bool) {
+	for _, r := range rows {
 		for pattern := range strings.FieldsSeq(r.names) {
 			if matches, _ := path.Match(pattern, name); matches { // TestTable checks the patterns
-				return r.is&t != 0
+				return r, true
 			}
 		}
 	}
-	return false
+	return row{}, false
 }
 
 // ForReplay returns the values of options that turn off checks which only refuse statements. A session at the source

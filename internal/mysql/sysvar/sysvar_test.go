@@ -11,7 +11,7 @@ func TestTable(t *testing.T) {
 	var earlier []string
 	for _, r := range table {
 		for name := range strings.FieldsSeq(r.names) {
-			if strings.Contains(name, "*") && r != (row{names: r.names, is: Ignored}) {
+			if strings.Contains(name, "*") && r != (row{names: r.names, is: Ignored, stays: r.stays}) {
 				t.Errorf("the pattern %s is not only ignored", name)
 			}
 			for _, pattern := range earlier {

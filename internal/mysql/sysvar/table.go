@@ -3,12 +3,17 @@ package sysvar
 // CopyMode is the SQL mode that accepts each value which a table can have.
 const CopyMode = "NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES,NO_ENGINE_SUBSTITUTION"
 
+// Handshake is an option without a variable. If it is OFF, a server ignores the character set that a client announces
+// at its login. Package instance finds that out, and adds it to the variables.
+const Handshake = "character_set_client_handshake"
+
 const week = "604800"
 
 // table has each variable once. The patterns come last.
 var table = []row{
 	// The data directory. Percona Server starts only with the innodb_sys_tablespace_encrypt of its initialization.
 	{names: "lower_case_table_names character_set_server collation_server", is: Start | Statements},
+	{names: "character_set_collations " + Handshake, is: Statements},
 	{names: "innodb_page_size aria_block_size", is: Start},
 	{names: "innodb_data_file_path innodb_undo_tablespaces", is: Start | Ignored},
 	{is: Keyring, names: `innodb_redo_log_encrypt innodb_undo_log_encrypt innodb_encrypt_tables innodb_encrypt_log
@@ -46,6 +51,7 @@ var table = []row{
 	{names: "sql_log_bin system_versioning_insert_history", copy: "ON"},
 	{names: "replica_type_conversions slave_type_conversions slave_run_triggers_for_rbr", is: Replay},
 	{names: "innodb_autoinc_lock_mode", is: Replay},
+	{names: "auto_increment_increment", is: Statements},
 	{is: Statements | Replay, names: `div_precision_increment group_concat_max_len default_week_format old_mode
 		block_encryption_mode max_sort_length default_regex_flags windowing_use_high_precision`},
 	{is: Statements, names: `autocommit completion_type transaction_isolation innodb_snapshot_isolation lc_time_names
@@ -62,23 +68,45 @@ var table = []row{
 		regexp_time_limit regexp_stack_limit max_points_in_geometry`},
 
 	// Variables with rules of their own.
-	{is: Ignored, names: `event_scheduler offline_mode transaction_read_only tx_read_only tx_isolation system_time_zone
-		log_bin log_*_updates binlog_format binlog_row_image binlog_row_metadata binlog_row_value_options
-		binlog_error_action *expire_logs_* sync_binlog innodb_flush_log_at_trx_commit max_connect_errors
-		persisted_globals_load`},
+	{is: Ignored, names: `tx_isolation system_time_zone binlog_row_metadata binlog_row_value_options *expire_logs_*`},
+	{is: Ignored, stays: SetByKingbus, names: `log_bin log_*_updates binlog_format binlog_row_image binlog_error_action
+		max_connect_errors persisted_globals_load`},
+	{is: Ignored, stays: Durability, names: `sync_binlog innodb_flush_log_at_* innodb_doublewrite* sync_*_info
+		sync_relay_log`},
 	// The identity of a server, its addresses and its files.
-	{is: Ignored, names: `server_id server_uuid server_uid hostname version* build_id port *_port *socket *_address
-		report_* *dir *_directory innodb_directories pid_file *_key_path *ssl_ca *ssl_capath *ssl_cert *ssl_key
-		*ssl_crl* aria_log_dir_path log_bin_basename log_bin_index wsrep_node_* wsrep_provider_options`},
+	{is: Ignored, stays: OfMachine, names: `server_id server_uuid server_uid hostname version* build_id port *_port
+		*socket *_address report_* *dir *_directory innodb_directories pid_file *_key_path *ssl_ca *ssl_capath *ssl_cert
+		*ssl_key *ssl_crl* aria_log_dir_path log_bin_basename log_bin_index wsrep_node_* wsrep_provider_options
+		general_log_file slow_query_log_file log_slow_query_file log_error innodb_ft_aux_table`},
 	// Its role and its position.
-	{is: Ignored, names: `read_only super_read_only gtid_* rpl_* replica_* slave_* replicate_* *relay_log* clone_*
-		init_replica init_slave skip_*_start sql_*_skip_counter sync_*_info wsrep_start_position`},
+	{is: Ignored, stays: OfRole, names: `read_only super_read_only gtid_* rpl_* replica_* slave_* replicate_* *relay_log*
+		clone_* init_replica init_slave skip_*_start sql_*_skip_counter wsrep_start_position event_scheduler offline_mode
+		transaction_read_only tx_read_only`},
 	// Logs and measurements.
 	{is: Ignored, names: `general_log* slow_query_log* log_slow_* long_query_time log_error* log_warnings log_output
-		performance_schema* innodb_monitor_* innodb_ft_aux_table`},
+		performance_schema* innodb_monitor_*`},
 	// Speed. A server derives many of these from its machine.
-	{is: Ignored, names: `innodb_buffer_pool_* innodb_log_* innodb_redo_log_capacity innodb_flush* innodb_io_*
-		innodb_doublewrite* innodb_*_threads innodb_page_cleaners innodb_*_aio innodb_numa_interleave *open_files*
+	{is: Ignored, stays: Sized, names: `innodb_buffer_pool_* innodb_log_* innodb_redo_log_capacity innodb_flush*
+		innodb_io_* innodb_*_threads innodb_page_cleaners innodb_*_aio innodb_numa_interleave *open_files*
 		innodb_dedicated_server table_*_cache* thread_cache_size thread_pool_* host_cache_size key_buffer_size back_log
-		temptable_max_* large_page* server_memory`},
+		temptable_max_* large_page* server_memory query_cache_size aria_pagecache_buffer_size rocksdb_block_cache_size`},
+}
+
+// notPortable has the other options that are never copied. Those that are variables are compared all the same,
+// because an operator has to give both servers such a value, or to accept the difference.
+var notPortable = []row{
+	{names: "unix_socket auth_socket"}, // these are plugins, although a pattern of the table matches them
+	{stays: OfMachine, names: `user chroot daemonize console memlock skip_networking ssl mysqlx log_basename log_tc
+		log_isam *_info_file innodb_temp_data_file_path innodb_undo_tablespaces table_cache language des_key_file`},
+	{stays: OfRole, names: "master_* *_info_repository"},
+	{stays: SetByKingbus, names: "enforce_gtid_consistency binlog_transaction_dependency_tracking"},
+	{stays: Durability, names: "sync_frm debug_no_sync"},
+	{stays: Filter, names: "binlog_do_db binlog_ignore_db"},
+	{stays: Emergency, names: `innodb_force_* innodb_read_only tc_heuristic_recover grant_tables skip_grant_tables
+		upgrade initialize* bootstrap`},
+	{stays: AtStart, names: "init_file"},
+	{stays: NoSetting, names: "help verbose validate_config *_defaults defaults_* login_path"},
+	{stays: OfGroup, names: "wsrep* group_replication*"},
+	{stays: Keys, names: `keyring* early_plugin_load *_key_management* *_encrypt encrypt_* innodb_encrypt*
+		binlog_encryption binlog_rotate_encryption_* default_table_encryption`},
 }

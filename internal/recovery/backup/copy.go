@@ -29,6 +29,7 @@ func (c *creation) copyServer(ctx context.Context) error {
 	}
 	c.uuid, c.manifest.Server.UUID = d.state.UUID, d.state.UUID
 	c.before, c.manifest.Server.Name, c.details.Variables = d.state.Executed, d.Name, d.changed
+	c.details.Defaults = d.defaults
 	c.server.Options = inheritedOf(d.state.Variables)
 	c.server.Plugins, c.server.RollBack = d.plugins, d.state.MariaDB()
 	local, copyIt := "", c.clone

@@ -24,9 +24,11 @@ import (
 // donor is a server that may be copied.
 type donor struct {
 	mysqlctl.Server
-	state   instance.State
-	files   instance.Storage
-	changed map[string]string
+	state instance.State
+	files instance.Storage
+	// changed and defaults are the Variables and the Defaults of backups.Details.
+	changed, defaults map[string]string
+
 	plugins instance.Libraries
 	tls     bool
 	zone    string
@@ -134,7 +136,7 @@ func (c *creation) look(ctx context.Context, conn mysqlctl.Conn, d *donor) (err 
 	if d.started, err = conn.StartTime(ctx); err != nil {
 		return err
 	}
-	d.changed, err = st.ReadChanged(ctx, conn)
+	err = d.readVariables(ctx, conn)
 	d.seen = time.Now()
 	return err
 }

@@ -106,9 +106,9 @@ func (f futureServer) advise(ctx context.Context, r *Restored, c mysqlctl.Conn, 
 		o.Warnings = append(o.Warnings, f.keysAdvice(o.Keyring))
 	}
 	installed, err := instance.Column(ctx, c, "SELECT dl FROM mysql.plugin")
-	if lacking := f.lacksPlugins(r.Plan.manifest.Plugins, installed); len(lacking) > 0 {
+	if o.lacking = f.lacksPlugins(r.Plan.manifest.Plugins, installed); len(o.lacking) > 0 {
 		o.Warnings = append(o.Warnings, "the backed-up server has loaded plugins from its option files. If tables or "+
-			"accounts use them, the server's configuration needs plugin_load_add = "+strings.Join(lacking, ";"))
+			"accounts use them, the server's configuration needs plugin_load_add = "+strings.Join(o.lacking, ";"))
 	}
 	return err
 }

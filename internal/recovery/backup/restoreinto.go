@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -39,12 +38,17 @@ type Outcome struct {
 	UnknownEvents []string `json:"unknown_events,omitempty"`
 	// Keyring is the file in Dir with the keys of its encrypted data, or "".
 	Keyring string `json:"keyring,omitempty"`
+	// Options is an option file in Dir with the settings of the original server, or "". No server reads it there.
+	Options string `json:"options_file,omitempty"`
 	// XA are the prepared XA transactions.
 	XA []string `json:"prepared_xa,omitempty"`
 	// Warnings are those that the plan could not know.
 	Warnings []string `json:"warnings,omitempty"`
 	// Doubts has all reasons why the result may not be exact, also those of the plan.
 	Doubts restore.Doubts `json:"doubts,omitempty"`
+
+	// lacking are the libraries of plugins that the server will not load without further options.
+	lacking []string
 }
 
 // RestoreInto leaves a data directory with the data of a moment. It does not use Request.Dir.
@@ -136,29 +140,11 @@ func (c *choice) fill(ctx context.Context, t *target, future futureServer, o *Ou
 	if err := r.Stop(ctx); err != nil {
 		return err
 	}
-	if err := c.writeVariables(ctx, r); err != nil {
+	if err := c.writeVariables(ctx, r, o); err != nil {
 		o.Warnings = append(o.Warnings, "the variables of the original server are not known: "+err.Error())
 	}
 	if err := writeUpgradeInfo(r.dataDir(), c.owner); err != nil {
 		o.Warnings = append(o.Warnings, "the version of the system tables is not known: "+err.Error())
 	}
 	return t.fill(r.dataDir())
-}
-
-// writeVariables leaves the changed variables of the original server for the operator.
-func (c *choice) writeVariables(ctx context.Context, r *Restored) error {
-	d, err := c.from.backups.Details(ctx, r.Plan.manifest)
-	if err != nil || len(d.Variables) == 0 {
-		return err
-	}
-	var text strings.Builder
-	text.WriteString("# The variables of the server that was backed up. No server reads this file.\n")
-	for _, name := range slices.Sorted(maps.Keys(d.Variables)) {
-		fmt.Fprintf(&text, "%s = %q\n", name, d.Variables[name])
-	}
-	const name = "kingbus-variables.txt"
-	if err := scratch.RemoveFiles(r.dataDir(), name); err != nil {
-		return err
-	}
-	return c.owner.WriteFile(filepath.Join(r.dataDir(), name), text.String())
 }

@@ -199,6 +199,10 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 			cli.Printable(strings.Join(o.UnknownEvents, ", ")))
 	}
 	printWarnings(out, o.Warnings, o.Doubts)
+	if o.Options != "" && !b.into.Replica { // a replica needs the present options of the source
+		fmt.Fprintf(out, "if this machine lacks the settings of the backed-up server, such as its time zone, run "+
+			"`kingbus server install --options %s --restart` before applications connect\n", input.Shell(o.Options))
+	}
 	if b.into.Replica { // replication ends its XA transactions, and a switchover enables its events
 		fmt.Fprintln(out, "next: run `kingbus server prepare HOST --user NAME` on a node, when the server runs")
 		return

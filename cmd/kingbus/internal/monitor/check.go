@@ -34,6 +34,7 @@ func goalNames() []goalName {
 		{health.Failover, "failover", "automatic failover"},
 		{health.Recovery, "recovery", "point-in-time recovery"},
 		{health.CDC, "cdc", "CDC"},
+		{health.Alike, "alike", "alike replicas"},
 		{health.Undo, "undo", "undo"},
 	}
 }
@@ -54,7 +55,11 @@ servers, and the command checks only these.
 The exit code is 0 if all goals are reached, 7 if one is not, and otherwise 8 if one is unknown.
 Warnings do not change it. Undo counts only with --goal undo. CDC counts with --goal cdc, or if
 you seem to use it: that is, if the cluster keeps binlog for a consumer (a slot), or if one of
-the accounts in "kingbus user list" may read tables.`
+the accounts in "kingbus user list" may read tables.
+
+End a new setup with --alike. It adds the goal that each replica has the variables and plugins
+of the source, so a difference gives exit code 7 until you remove or accept it. Without the flag,
+a difference is only a warning or a remark.`
 
 func checkCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
@@ -62,6 +67,7 @@ func checkCommand(p cli.Process) *cobra.Command {
 		Short: "Check that commits are safe, and that failover, recovery and CDC would work",
 		Long:  checkHelp,
 		Example: `  kingbus check
+  kingbus check --alike
   kingbus check --goal no-loss,failover --json
   kingbus check db1 db2 --user dba     # before there is a node`,
 		Args: cobra.ArbitraryArgs,
@@ -70,8 +76,9 @@ func checkCommand(p cli.Process) *cobra.Command {
 	selected := flags.StringSlice(
 		"goal",
 		nil,
-		"only these `GOALS`, separated by commas: no-loss, failover, recovery, cdc, undo",
+		"only these `GOALS`, separated by commas: no-loss, failover, recovery, cdc, undo, alike",
 	)
+	alike := flags.Bool("alike", false, "also require that the replicas have the variables and plugins of the source")
 	var login mysqlctl.Server
 	flags.StringVar(&login.User, "user", "root", "with SOURCE: account on the servers")
 	password := flags.String("password-file", "",
@@ -97,6 +104,9 @@ func checkCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return cli.WithCode(cli.ExitFailed, err)
 		}
+		if *alike || slices.Contains(goals, health.Alike) {
+			report, goals = report.WithAlike(), append(slices.DeleteFunc(goals, isAlike), health.Alike)
+		}
 		shown := report.Only(goals)
 		switch {
 		case len(*selected) == 0:
@@ -113,6 +123,8 @@ func checkCommand(p cli.Process) *cobra.Command {
 	}
 	return cmd
 }
+
+func isAlike(g health.Goal) bool { return g == health.Alike }
 
 // parseGoals returns the goals that --goal names, or all. It also accepts the names in the JSON.
 func parseGoals(names []string) (goals []health.Goal, err error) {
@@ -175,7 +187,7 @@ func checkServers(
 	}
 	if len(targets) > 1 {
 		for i := range targets {
-			targets[i].More = instance.Users | instance.Installed
+			targets[i].More = instance.Users | instance.Installed | instance.Handshake
 		}
 		targets[0].More |= health.ApplicationParts
 	}

@@ -124,8 +124,10 @@ type Details struct {
 	Version int `json:"version"`
 	// Checksums has an opaque text for each table, by its quoted name.
 	Checksums map[string]string `json:"checksums"`
-	// Variables are those that were changed at the copied server.
+	// Variables are those that were changed at the copied server, or that affect statements. Defaults are the other
+	// ones that a check compares. Neither has the value of a secret.
 	Variables map[string]string `json:"variables,omitempty"`
+	Defaults  map[string]string `json:"defaults,omitempty"`
 	// Events says whether the source had enabled each scheduled event. Only the copy of a replica needs that.
 	Events map[string]bool `json:"events,omitempty"`
 }
