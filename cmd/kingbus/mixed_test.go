@@ -47,6 +47,7 @@ func harmless() map[string][]string {
 			"--mysql-listen",
 			"--unlogged-gtids", "restore into", "restore table",
 		},
+		"only verifies a server":  {"server compare --ssl-ca"},
 		"only asks systemd":       {"server handover --unit"},
 		"changes only the output": {"--help", "--json", "--strict"},
 		"only reads, as TestDryRun shows": {

@@ -54,6 +54,7 @@ func ownJSON() map[string]any {
 		"restore into":           backup.Outcome{},
 		"restore replay":         binlogs.Restored{},
 		"restore table":          binlogs.RestoredTables{},
+		"server compare":         operate.Compared{},
 		"server options":         sysvar.Options{},
 		"server prepare":         prepare.Plan{}, // also leave and rotate-password
 		"server rejoin":          operate.Rejoined{},

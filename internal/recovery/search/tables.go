@@ -17,6 +17,9 @@ type tablePattern struct {
 	literal       scan.Name // has "" for a part with wildcards
 }
 
+// String returns the pattern as it was written.
+func (p tablePattern) String() string { return p.text }
+
 // ParseTables parses patterns like shop.orders, shop.*, or orders for a table in any schema. * and %
 // match any text, and ? one character. In backticks, they have no special meaning. A text may have
 // several patterns, with commas between them. Errors wrap ErrRequest.

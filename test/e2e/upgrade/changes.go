@@ -113,6 +113,11 @@ func serverChanges() []Change {
 		{Command: "server change db1 --ssl-ca $DB1_CA --password-file $PASSWORD", Needs: 3, Refusal: noServer},
 		{Command: "server change db2 --accept-key= --accept-next-key $FINGERPRINT", Needs: 3, Refusal: noServer},
 		{Command: "server rejoin db2", Needs: 3, Refusal: noServer},
+		{ // before format 11, it warns that the result is not recorded
+			Command: "server compare db2 --user restorer --password-file $PASSWORD --table d.* --exclude d.other " +
+				"--max-load 100 --wait 1m --show-values --if-older-than 7d",
+			Needs: 3, Refusal: noServer,
+		},
 		{Command: "server handover db2", Needs: 3, Refusal: noServer}, // it stores nothing before format 9
 
 		// The upgraded node leads, and writes each step of the switchovers.

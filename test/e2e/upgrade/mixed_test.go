@@ -64,8 +64,10 @@ func newMixed(t *testing.T, commit string, format uint16) *mixed {
 	rig.CreateManager(t, db1)
 	rig.CreateManager(t, db2)
 	restorer := mysqltest.User{Name: "restorer", Password: rig.Password, Grants: "ALL"}
-	if err := db2.CreateUser(t.Context(), restorer); err != nil {
-		t.Fatal(err)
+	for _, db := range []*mysqltest.Instance{db1, db2} {
+		if err := db.CreateUser(t.Context(), restorer); err != nil {
+			t.Fatal(err)
+		}
 	}
 	c := rig.NewClusterOf(t, release, dir, db1, 3)
 	m := &mixed{Cluster: c, format: format, upgraded: c.Nodes["n3"], db1: db1, db2: db2}

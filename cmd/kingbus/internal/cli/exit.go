@@ -27,12 +27,13 @@ const ExitCodeList = `  0  success, or a clean stop
   1  the command failed; the message says why
   2  wrong arguments or settings
   3  the storage failed while the node ran (a write or a sync, for example); check the disk before the next start
-  4  inspect, verify, archive verify or backup test found corruption or a difference
+  4  inspect, verify, archive verify, backup test or server compare found corruption or a difference
   5  the stop took longer than --shutdown-timeout
   6  the cluster does not accept this node: it was removed, lost data that it had acknowledged, or its version
      is too old; a restart does not help
   7  check: a goal is not reached
-  8  check: it is unknown whether a goal is reached; binlog search: matches may be missing
+  8  check: it is unknown whether a goal is reached; binlog search: matches may be missing;
+     server compare: a table is unverified
   9  with --strict: the command has finished, but with a warning, or work is left`
 
 // exitError is the error of a command, with its exit code.

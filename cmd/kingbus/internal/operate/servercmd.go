@@ -48,7 +48,8 @@ mysql.user, to check whether accounts can log in to a newer server.`,
   kingbus source switch db2`,
 	}, serverPrepareCommand(p), serverAddCommand(p), serverListCommand(p), serverRejoinCommand(p),
 		serverSurplusCommand(p), serverRewindsCommand(p), serverHandoverCommand(p), serverOptionsCommand(p),
-		serverChangeCommand(p), serverRemoveCommand(p), serverRotateCommand(p), serverLeaveCommand(p))
+		serverCompareCommand(p), serverChangeCommand(p), serverRemoveCommand(p), serverRotateCommand(p),
+		serverLeaveCommand(p))
 }
 
 func serverAddCommand(p cli.Process) *cobra.Command {

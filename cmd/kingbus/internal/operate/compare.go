@@ -1,0 +1,332 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/admin/api"
+	"kingbus/internal/base/input"
+	"kingbus/internal/failover/compare"
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/recovery/search"
+)
+
+const serverCompareHelp = `Compare the rows of a replica with those of the source, while applications keep writing. The
+command only reads: it locks no InnoDB table, stops no replication, and repairs nothing.
+
+Each table is equal, different or unverified. A table is unverified if there is no evidence
+either way, for example because a row never holds still, or because binlog_format is not ROW.
+The exit code is 0 if all tables are equal, 4 if any is different, and otherwise 8.
+
+The cluster records the result. A difference becomes the finding rows_differ, so that kingbus
+prefers another server when it has to replace the source.
+
+Without NAME, the command takes the replica whose last full comparison is the oldest.
+
+It logs in to both servers with the backup's account, or with --user. The account needs SELECT
+on all tables, and BINLOG MONITOR on MariaDB. "kingbus server prepare --backup-password-file"
+grants that.`
+
+// defaultMaxLoad leaves the application nine tenths of its rate, even if both servers share two cores with it.
+const defaultMaxLoad = 8
+
+// comparing is one run of `kingbus server compare`.
+type comparing struct {
+	p               cli.Process
+	c               *cli.Client
+	cfg             compare.Config
+	login           mysqlctl.Server
+	passwordFile    string
+	tables, exclude []string
+	olderThan       time.Duration
+	// followed is the address of the source before the servers were listed.
+	followed string
+}
+
+// Compared is the JSON of `kingbus server compare`.
+type Compared struct {
+	compare.Result
+	// Recorded means that the cluster has stored the result. Notes then say what follows from it.
+	Recorded bool     `json:"recorded"`
+	Notes    []string `json:"notes,omitempty"`
+}
+
+// notDue is why --if-older-than compares nothing.
+type notDue string
+
+func (n notDue) Error() string { return string(n) }
+
+func serverCompareCommand(p cli.Process) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "compare [NAME]",
+		Short: "Compare the rows of a replica with those of the source",
+		Long:  serverCompareHelp,
+		Example: `  kingbus server compare r1 --password-file backup.pw
+  kingbus server compare r1 --user dba --table 'shop.*' --exclude shop.sessions`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	r := &comparing{p: p, cfg: compare.Config{Wait: compare.DefaultWait}}
+	flags := cmd.Flags()
+	flags.StringVar(&r.login.User, "user", cli.BackupUser, "account at both servers")
+	flags.StringVar(&r.passwordFile, "password-file", "",
+		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
+	flags.StringVar(&r.login.CA, "ssl-ca", "", "`FILE` with the CA certificates (PEM) of the servers")
+	flags.StringArrayVar(&r.tables, "table", nil,
+		"compare only these tables: `SCHEMA.TABLE` or TABLE, with * and ? as wildcards; can be repeated")
+	flags.StringArrayVar(&r.exclude, "exclude", nil, "leave out these tables: `SCHEMA.TABLE`, as for --table")
+	flags.IntVar(&r.cfg.MaxLoad, "max-load", defaultMaxLoad,
+		"keep one connection to each server busy for at most this `PERCENT` of the time; 100 sets no limit")
+	flags.Var((*cli.DurationValue)(&r.cfg.Wait), "wait", "how long the replica may take to catch up, each time")
+	flags.BoolVar(&r.cfg.Values, "show-values", false, "also print the values that differ")
+	flags.Var((*cli.DurationValue)(&r.olderThan), "if-older-than",
+		"for timers: compare only a replica whose last full comparison is older, and not while another timer compares")
+	out := cli.JSONFlag(cmd, p)
+	cli.StrictFlag(cmd, cli.HasWarnings)
+	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
+		r.c = c
+		if err := r.setUp(); err != nil {
+			return err
+		}
+		result, err := r.run(ctx, args)
+		if why := notDue(""); errors.As(err, &why) {
+			text := "nothing was compared: " + why.Error()
+			return out.Result(cli.Changed{Message: text}, text)
+		}
+		if err != nil {
+			return err
+		}
+		for _, warning := range result.Warnings {
+			fmt.Fprintln(p.Warnings(), "warning:", cli.Printable(warning))
+		}
+		if err := out.Result(result, comparedText(result, r.cfg.Values)); err != nil {
+			return err
+		}
+		switch result.Verdict {
+		case compare.Equal:
+			return nil
+		case compare.Different:
+			return cli.WithCode(cli.ExitDamage, cli.ErrLogged)
+		}
+		return cli.WithCode(cli.ExitUnknown, cli.ErrLogged)
+	})
+}
+
+// setUp checks the flags, and completes r.cfg.
+func (r *comparing) setUp() error {
+	only, badTable := search.ParseTables(r.tables)
+	except, badExclude := search.ParseTables(r.exclude)
+	switch {
+	case badTable != nil:
+		return cli.UsageError("--table: %w", badTable)
+	case badExclude != nil:
+		return cli.UsageError("--exclude: %w", badExclude)
+	case r.cfg.MaxLoad < 1 || r.cfg.MaxLoad > 100:
+		return cli.UsageError("--max-load needs a number from 1 to 100, where 100 sets no limit")
+	case r.cfg.Wait <= 0 || r.olderThan < 0:
+		return cli.UsageError("--wait and --if-older-than need a positive duration")
+	case len(only)+len(except) == 0:
+		return nil
+	}
+	r.cfg.Named = len(only) > 0
+	r.cfg.Select = func(all []compare.Name) ([]compare.Name, error) {
+		for i := range only {
+			if !slices.ContainsFunc(all, func(n compare.Name) bool { return only[i:i+1].Match(n.Schema, n.Table) }) {
+				return nil, cli.UsageError("--table %q matches no table that %s can see. Views and the server's own "+
+					"schemas are not compared", only[i], r.login.User)
+			}
+		}
+		all = slices.DeleteFunc(all, func(n compare.Name) bool {
+			return !only.Match(n.Schema, n.Table) || len(except) > 0 && except.Match(n.Schema, n.Table)
+		})
+		if len(all) == 0 {
+			return nil, cli.UsageError("--exclude leaves no table to compare")
+		}
+		return all, nil
+	}
+	return nil
+}
+
+func (r *comparing) run(ctx context.Context, args []string) (out Compared, err error) {
+	followed, err := api.OpGetSource.Call(ctx, r.c.Client)
+	if err != nil {
+		return out, err
+	}
+	r.followed = followed.Link.Address
+	listed, err := api.OpListServers.Call(ctx, r.c.Client)
+	if err != nil {
+		return out, err
+	}
+	source, replicas, err := r.roles(listed, args)
+	if err != nil {
+		return out, err
+	}
+	if r.login.Password, err = cli.ReadSecret(r.p, r.passwordFile); err != nil {
+		return out, err
+	}
+	managed := make([]mysqlctl.Server, len(listed))
+	for i, l := range listed {
+		managed[i] = l.Server
+	}
+	d := &dialer.Dialer{}
+	if d.Policy, err = r.c.ClusterPolicy(ctx, managed); err != nil {
+		return out, err
+	}
+	defer d.Close()
+	toSource, err := r.dial(ctx, d, source)
+	if err != nil {
+		return out, err
+	}
+	defer func() { _ = toSource.Close() }() // the connection has only read
+	if err := r.takeTurn(ctx, toSource); err != nil {
+		return out, err
+	}
+	before, unrecorded := api.OpListComparisons.Call(ctx, r.c.Client)
+	if unrecorded != nil && r.olderThan > 0 {
+		return out, fmt.Errorf("ask for the last comparisons: %w", unrecorded)
+	}
+	replica, err := r.choose(replicas, before)
+	if err != nil {
+		return out, err
+	}
+	toReplica, err := r.dial(ctx, d, replica)
+	if err != nil {
+		return out, err
+	}
+	defer func() { _ = toReplica.Close() }()
+	r.cfg.Source, r.cfg.Replica = toSource, toReplica
+	if out.Result, err = r.compare(ctx, source); err != nil {
+		return out, fmt.Errorf("compare %s with %s: %w", replica.Name, source.Name, err)
+	}
+	out.Source.Name, out.Replica.Name = source.Name, replica.Name
+	if out.Stopped != "" && out.Verdict != compare.Different {
+		return out, nil
+	}
+	if unrecorded == nil {
+		out.Notes, unrecorded = r.record(ctx, before, out.Result)
+	}
+	out.Recorded = unrecorded == nil
+	if !out.Recorded {
+		out.Warnings = append(out.Warnings,
+			fmt.Sprintf("the cluster has not recorded this result, so kingbus does not act on it: %v", unrecorded))
+	}
+	return out, nil
+}
+
+// roles returns the source, and the replicas that the arguments allow.
+func (r *comparing) roles(listed []fleet.Listed, args []string) (
+	source fleet.Listed, replicas []fleet.Listed, _ error,
+) {
+	var names []string
+	for _, l := range listed {
+		names = append(names, l.Name)
+		switch {
+		case l.Source:
+			source = l
+		case len(args) > 0 && l.Name == args[0], len(args) == 0 && l.State != nil && l.State.Replicating:
+			replicas = append(replicas, l)
+		}
+	}
+	switch {
+	case len(args) > 0 && !slices.Contains(names, args[0]):
+		return source, nil, fmt.Errorf("there is no such server: %.80q%s. `kingbus server list` has the names",
+			args[0], input.Suggest(args[0], names))
+	case !source.Source:
+		return source, nil, errors.New("the source does not answer, or is no managed server: see `kingbus server list`")
+	case len(replicas) > 0:
+		return source, replicas, nil
+	case len(args) > 0:
+		return source, nil, cli.UsageError("%s is the source: name the replica to compare with it", source.Name)
+	case len(listed) == 1 && r.olderThan > 0:
+		return source, nil, notDue("there is no replica")
+	}
+	return source, nil, errors.New("no managed server replicates: see `kingbus server list`")
+}
+
+func (r *comparing) dial(ctx context.Context, d *dialer.Dialer, l fleet.Listed) (mysqlctl.Client, error) {
+	s := r.login
+	s.Name, s.Host, s.Port = l.Name, l.Host, l.Port
+	return mysqlctl.Patiently(d)(ctx, s)
+}
+
+// takeTurn lets only one of the timers of several machines compare. The lock ends with the connection.
+func (r *comparing) takeTurn(ctx context.Context, source instance.Querier) error {
+	if r.olderThan == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	v, err := instance.Row(ctx, source, "SELECT GET_LOCK('kingbus compare', 0) AS locked")
+	if err == nil && v["locked"] == "0" {
+		return notDue("another comparison with --if-older-than is running")
+	}
+	return err
+}
+
+// choose returns the replica to compare.
+func (r *comparing) choose(replicas []fleet.Listed, before []roster.Compared) (fleet.Listed, error) {
+	last := map[string]time.Time{}
+	for _, c := range before {
+		if c.Last != nil {
+			last[c.Server] = c.Last.LastFull
+		}
+	}
+	oldest := slices.MinFunc(replicas, func(a, b fleet.Listed) int { return last[a.Name].Compare(last[b.Name]) })
+	if r.olderThan == 0 {
+		return oldest, nil
+	}
+	due := slices.DeleteFunc(replicas, func(l fleet.Listed) bool { return time.Since(last[l.Name]) < r.olderThan })
+	if len(due) == 0 {
+		return oldest, notDue(fmt.Sprintf("the last full comparison of %s was only %s ago", oldest.Name,
+			cli.Span(time.Since(last[oldest.Name]))))
+	}
+	// A replica whose comparison always stops, such as a delayed one, must not keep the others waiting.
+	return due[rand.N(len(due))], nil
+}
+
+// compare shows the progress. An interrupt ends it with the verdicts so far.
+func (r *comparing) compare(ctx context.Context, source fleet.Listed) (compare.Result, error) {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	progress := cli.NewProgress(r.p.Stderr, "rows")
+	defer progress.End()
+	r.cfg.Progress = func(text string, done, all uint64) { progress.Show(cli.Printable(text), done, all) }
+	// After a failover, a source that kingbus cannot reach may still look like one.
+	r.cfg.Check = func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		now, err := api.OpGetSource.Call(ctx, r.c.Client)
+		if address := now.Link.Address; err == nil && address != "" && address != r.followed {
+			return fmt.Errorf("the roles have changed: kingbus now follows %s instead of %s", address, source.Name)
+		}
+		return nil // the restart of a node should not end hours of work
+	}
+	return compare.Run(ctx, r.cfg)
+}
+
+func (r *comparing) record(ctx context.Context, before []roster.Compared, res compare.Result) ([]string, error) {
+	names := func(v compare.Verdict) (names []string) {
+		for _, t := range res.With(v) {
+			names = append(names, t.Schema+"."+t.Table)
+		}
+		return names
+	}
+	done, err := api.OpRecordComparison.Call(ctx, r.c.Client, api.NewComparison(before, api.ComparedTables{
+		Source: res.Source.UUID, Replica: res.Replica.UUID, Began: res.Began, Full: res.Full,
+		Equal: names(compare.Equal), Different: names(compare.Different), Unverified: names(compare.Unverified),
+	}))
+	return done.Notes, err
+}

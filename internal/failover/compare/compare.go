@@ -1,0 +1,311 @@
+// Package compare finds out whether a replica has the same rows as its source, while applications write. It only
+// reads, with short statements in autocommit mode. So it keeps no snapshot, and no applier waits for it.
+//
+// The two servers never show the same moment, so a comparison has two parts:
+//
+//   - The walk sums the hashes of the rows in chunks, at both servers at once. Equal sums prove a chunk. The rows
+//     that make the sums differ are only suspects, because they may have changed meanwhile.
+//   - The rounds judge the suspects of several tables together, column by column. A round reads the source, waits
+//     for the replica, reads the replica, waits until the source shows all that the replica has, and reads the source
+//     again. A column is equal if the three reads agree. It is different if eight rounds in a row see the same two
+//     values. What has no verdict after 20 rounds is unverified.
+//
+// Sums that were equal at two different moments are evidence only with binlog_format=ROW. With statements, a
+// counter that is off by one passes through the same values as the source's.
+package compare
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/mysql/wire"
+)
+
+// Config describes a comparison.
+type Config struct {
+	// Source and Replica have logged in. Run changes the variables of their sessions, and does not close them.
+	Source, Replica instance.Conn
+	// Select chooses among the tables of both servers. If it is nil, all are compared.
+	Select func(all []Name) ([]Name, error)
+	// Named means that the operator has named the tables. Only then is an account enough that cannot read all.
+	Named bool
+	// MaxLoad is the percentage of the time in which a statement may run. 0 and 100 set no limit.
+	MaxLoad int
+	// Wait limits each wait for the replica. It is DefaultWait if it is 0.
+	Wait time.Duration
+	// Values adds the values of the columns that differ to the result.
+	Values bool
+	// Check returns an error if the roles have changed. It is called every few seconds, and before a row is
+	// called different. It may be nil.
+	Check func(context.Context) error
+	// Progress may be nil. all is an estimate, or 0.
+	Progress func(text string, done, all uint64)
+}
+
+// DefaultWait is the default of Config.Wait.
+const DefaultWait = 5 * time.Minute
+
+// run is one comparison.
+type run struct {
+	Config
+	servers [2]*session
+	result  Result
+	// format is a binlog_format other than ROW that the source has had, or "".
+	format  string
+	checked time.Time // when checkRoles has last run
+	// waiting are the tables with suspects, and held is the memory that the suspects take.
+	waiting []*table
+	held    int
+}
+
+// Run compares the servers. It returns an error only if it cannot begin. If it has to stop later, also because ctx
+// has ended, the result says why, and has the verdicts so far.
+func Run(ctx context.Context, cfg Config) (Result, error) {
+	cfg.Wait = cmp.Or(cfg.Wait, DefaultWait)
+	if cfg.Progress == nil {
+		cfg.Progress = func(string, uint64, uint64) {}
+	}
+	r := &run{Config: cfg, result: Result{Began: time.Now().UTC(), Tables: []Table{}}}
+	if err := r.open(ctx); err != nil {
+		return Result{}, err
+	}
+	stopped := r.catchUp(ctx)
+	names, err := r.list(ctx)
+	if err != nil && stopped == nil {
+		return Result{}, err
+	}
+	tables := make([]table, len(names))
+	for i, name := range names {
+		tables[i].Name = name
+	}
+	if stopped == nil {
+		stopped = r.compare(ctx, tables)
+	}
+	if stopped != nil && ctx.Err() != nil {
+		stopped = errors.New("it was interrupted")
+	}
+	r.conclude(tables, stopped)
+	return r.result, nil
+}
+
+// open prepares the sessions, and finds the obstacles that apply to all tables.
+func (r *run) open(ctx context.Context) (err error) {
+	r.result.Full = r.Select == nil
+	for side, conn := range []instance.Conn{r.Source, r.Replica} {
+		s, err := openSession(ctx, conn, side, r.Wait)
+		if err != nil {
+			return fmt.Errorf("the %s: %w", roles[side], err)
+		}
+		r.servers[side] = s
+		if g := s.state.Grants; len(g.Missing("SELECT"))+len(g.Revoked("SELECT")) == 0 {
+			continue
+		}
+		hidden := fmt.Sprintf("%s cannot read all tables of the %s", s.state.Account, s.role())
+		if !r.Named {
+			return fmt.Errorf("%s. Run GRANT SELECT ON *.* TO %s at the source, as `kingbus server prepare "+
+				"--backup-password-file` does for the backup's account. Or give another --user, or name the tables "+
+				"with --table", hidden, s.state.Account)
+		}
+		r.result.Full = false
+		r.warn("%s, so tables that it cannot see are missing from the result", hidden)
+	}
+	a, b := r.servers[source].state, r.servers[replica].state
+	r.result.Source.UUID, r.result.Replica.UUID = a.UUID, b.UUID
+	const foldsCase = "lower_case_table_names"
+	switch {
+	case a.UUID == b.UUID:
+		return fmt.Errorf("both servers have the identity %s: check their addresses with `kingbus server list`", a.UUID)
+	case a.MariaDB() != b.MariaDB(), a.Off("gtid_mode") && !a.MariaDB(), b.Off("gtid_mode") && !b.MariaDB():
+		return errors.New("the servers have no common GTIDs, so it is unknown when the replica has caught up: " +
+			"see `kingbus server prepare --help`")
+	case a.Variables[foldsCase] != b.Variables[foldsCase]:
+		return errors.New("the servers differ in " + foldsCase + ", so their tables cannot be matched: " +
+			"set the replica up again with the source's value")
+	}
+	if filters := b.Channel.Filters(); len(filters) > 0 {
+		r.warn("the replica has a replication filter, which can cause differences: %s", strings.Join(filters, "; "))
+	}
+	return r.checkRoles(ctx)
+}
+
+func (r *run) warn(format string, args ...any) {
+	r.result.Warnings = append(r.result.Warnings, fmt.Sprintf(format, args...))
+}
+
+// list returns the selected tables of both servers, in order.
+func (r *run) list(ctx context.Context) ([]Name, error) {
+	var found [2][]Name
+	err := r.both(func(s *session) (err error) {
+		found[s.side], err = s.tables(ctx)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the tables: %w", err)
+	}
+	names := slices.Concat(found[:]...)
+	slices.SortFunc(names, func(a, b Name) int {
+		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Table, b.Table))
+	})
+	names = slices.Compact(names)
+	if r.Select == nil {
+		return names, nil
+	}
+	return r.Select(names)
+}
+
+// tables lists all tables except views, and those of the server's own schemas. These have rows that each server
+// writes for itself, such as statistics and the times of password changes.
+func (s *session) tables(ctx context.Context) (names []Name, err error) {
+	schemas, err := instance.Column(ctx, s.plain, "SELECT schema_name FROM information_schema.schemata")
+	if err != nil {
+		return nil, err
+	}
+	for _, schema := range schemas {
+		if strings.Contains(instance.SystemSchemas, instance.Literal(schema)) {
+			continue
+		}
+		res, err := s.plain.Query(ctx, "SHOW FULL TABLES FROM "+lexer.QuoteName(schema))
+		switch {
+		case wire.IsCode(err, erUnknownDatabase): // it was dropped meanwhile
+			continue
+		case err != nil:
+			return nil, err
+		}
+		for _, row := range res.Rows {
+			if len(row) == 2 && !strings.HasSuffix(string(row[1]), "VIEW") {
+				names = append(names, Name{schema, string(row[0])})
+			}
+		}
+	}
+	return names, nil
+}
+
+// compare returns an error if the comparison has to stop.
+func (r *run) compare(ctx context.Context, tables []table) error {
+	if err := r.both(func(s *session) error { return s.limitStatements(ctx) }); err != nil {
+		return err
+	}
+	for i := range tables {
+		t := &tables[i]
+		t.progress = fmt.Sprintf("comparing %s (table %d of %d)", t.Name, i+1, len(tables))
+		if err := t.note(r.walk(ctx, t)); err != nil {
+			return err
+		}
+		t.walked = true
+		if err := r.finish(ctx, t); err != nil {
+			return err
+		}
+		if err := r.rest(ctx); err != nil {
+			return err
+		}
+	}
+	if err := r.rounds(ctx); err != nil {
+		return err
+	}
+	return r.checkRoles(ctx)
+}
+
+// finish ends the work on a table if it has been walked, and has no suspects.
+func (r *run) finish(ctx context.Context, t *table) error {
+	if !t.walked || len(t.suspects) > 0 {
+		return nil
+	}
+	if t.doubt == "" && t.skipped == "" {
+		now, err := r.define(ctx, t.Name)
+		if err == nil && !t.definitions.same(now) {
+			err = errDDL
+		}
+		if err := t.note(err); err != nil {
+			return err
+		}
+	}
+	t.finished, t.layout, t.definitions = true, nil, nil // there can be many tables
+	return nil
+}
+
+// conclude completes the result.
+func (r *run) conclude(tables []table, stopped error) {
+	res := &r.result
+	res.Verdict, res.Ended = Equal, time.Now().UTC()
+	if stopped != nil {
+		res.Verdict, res.Full, res.Stopped = Unverified, false, stopped.Error()
+	}
+	for i := range tables {
+		t := &tables[i]
+		if t.skipped != "" {
+			res.Skipped = append(res.Skipped, Skipped{t.Name, t.skipped})
+			continue
+		}
+		t.conclude(r.format)
+		if t.Verdict != Equal && res.Verdict != Different {
+			res.Verdict = t.Verdict
+		}
+		res.Tables = append(res.Tables, t.Table)
+	}
+}
+
+// table is the work on one table.
+type table struct {
+	Table
+	progress    string
+	definitions *definitions
+	// layout is nil if the replica lacks the table or a column, or the source the table. lacks then says so.
+	layout   *layout
+	lacks    string
+	suspects []*suspect
+	// chunk is how many rows one statement can read in chunkTime.
+	chunk int
+	// whole is how the table differs as a whole, once the rounds have confirmed that.
+	whole string
+	// doubt is why the rest of the table cannot be verified, and skipped why it has no rows to compare.
+	doubt, skipped string
+	// restless is the key of the first row that has never held still.
+	restless         string
+	walked, finished bool
+}
+
+// note keeps an error that concerns only this table. It returns the others.
+func (t *table) note(err error) error {
+	if !errors.As(err, new(doubt)) {
+		return err
+	}
+	t.doubt, t.suspects = cmp.Or(t.doubt, err.Error()), nil
+	return nil
+}
+
+// StoppedEarly is the reason of each table that a stopped comparison has not finished.
+const StoppedEarly = "the comparison has stopped"
+
+// conclude sets the verdict. format is that of run.
+func (t *table) conclude(format string) {
+	why := t.doubt
+	switch {
+	case why != "":
+	case !t.finished:
+		why = StoppedEarly
+	case t.Unverified == 1:
+		why = "the row " + t.restless + " never held still"
+	case t.Unverified > 1:
+		why = fmt.Sprintf("%d rows never held still, such as %s", t.Unverified, t.restless)
+	}
+	switch {
+	case t.Different > 0:
+		t.Verdict, t.Reason, t.AtLeast = Different, why, why != ""
+	case t.whole != "" && t.doubt == "":
+		t.Verdict, t.Reason = Different, t.whole
+	case why != "":
+		t.Verdict, t.Reason = Unverified, why
+	case format != "":
+		t.Verdict = Unverified
+		t.Reason = "no difference was found, but that proves nothing with binlog_format=" + format + ": set it to ROW"
+	default:
+		t.Verdict = Equal
+	}
+}

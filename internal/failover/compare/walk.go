@@ -1,0 +1,243 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"kingbus/internal/mysql/wire"
+)
+
+const (
+	// A chunk should take chunkTime, for which a MyISAM table is locked. It has at most maxChunk rows, and their
+	// keys take at most chunkBytes.
+	chunkTime            = 50 * time.Millisecond
+	firstChunk, maxChunk = 250, 10_000
+	chunkBytes           = 4 << 20
+	// maxTries is how often a chunk is tried with fewer rows.
+	maxTries = 6
+)
+
+var errTooManyRows = errors.New("too many rows have the same key")
+
+// walk reads a table, and notes its suspects.
+func (r *run) walk(ctx context.Context, t *table) (err error) {
+	r.Progress(t.progress, 0, 0)
+	if t.definitions, err = r.define(ctx, t.Name); err != nil {
+		return err
+	}
+	if t.skipped = t.definitions.skipped(); t.skipped != "" {
+		return nil
+	}
+	if t.lacks = t.definitions.lacks(); t.lacks != "" { // DDL may be on its way to the replica
+		return r.suspect(ctx, t, nil)
+	}
+	if err := t.definitions.mismatch(); err != nil {
+		return err
+	}
+	if t.layout = newLayout(t.Name, t.definitions); t.layout.key == nil {
+		return r.walkKeyless(ctx, t)
+	}
+	w := walker{run: r, table: t, most: min(maxChunk, chunkBytes/(keyBytes(t.layout.key)+200)), guide: source}
+	t.chunk = min(firstChunk, w.most)
+	for tries := 1; !w.ended && t.doubt == ""; tries++ {
+		suspects, err := w.chunk(ctx)
+		switch {
+		case err == nil:
+			tries = 0
+		case tries < maxTries && (timedOut(err) || errors.Is(err, errTooManyRows)):
+			t.chunk = max(1, t.chunk/8)
+		default:
+			return err
+		}
+		for _, k := range suspects {
+			if err := r.suspect(ctx, t, k); err != nil {
+				return err
+			}
+		}
+		r.Progress(t.progress, t.Rows, max(t.Rows, t.definitions.rows))
+		if err := r.rest(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func timedOut(err error) bool { return wire.IsCode(err, wire.ErQueryTimeout, wire.ErStatementTimeout) }
+
+// walkKeyless compares a table that has no key by one sum.
+func (r *run) walkKeyless(ctx context.Context, t *table) error {
+	var sums [2]cells
+	err := r.both(func(s *session) (err error) {
+		sums[s.side], err = s.sum(ctx, t.layout, "TRUE")
+		return err
+	})
+	if timedOut(err) {
+		return doubtf("it has no usable key, and is too large to be read in %s: add a primary key", statementLimit)
+	}
+	if err != nil {
+		return err
+	}
+	t.Rows = sums[source][0]
+	if sums[source].equal(sums[replica]) {
+		return nil
+	}
+	return r.suspect(ctx, t, nil)
+}
+
+// sum returns the number of some rows, and the sum of their hashes.
+func (s *session) sum(ctx context.Context, l *layout, where string) (cells, error) {
+	rows, err := s.rows(ctx, 2, l.sum(where))
+	if err == nil && len(rows) != 1 {
+		err = doubtf("the %s returns no sum", s.role())
+	}
+	if err != nil {
+		return nil, err
+	}
+	sum := make(cells, 2)
+	for i, digits := range rows[0] {
+		for _, digit := range digits {
+			sum[i] = sum[i]*10 + uint64(digit-'0') // modulo 2^64
+		}
+	}
+	return sum, nil
+}
+
+// walker goes through a table in the order of its key. The first and the last chunk are open-ended, so that they
+// include the rows that only one server has.
+type walker struct {
+	run   *run
+	table *table
+	// after is the end of the last chunk, or nil.
+	after key
+	ended bool
+	// most limits the number of rows in a chunk.
+	most int
+	// guide is the side that says where a chunk ends. It changes if the other one has too many rows there.
+	guide int
+}
+
+// chunk compares the next chunk, and returns the keys of its suspects. After an error, the chunk is still to do.
+func (w *walker) chunk(ctx context.Context) (suspects []key, err error) {
+	l, where := w.table.layout, w.table.layout.beyond(">", w.after)
+	last, err := w.run.servers[w.guide].rows(
+		ctx,
+		len(l.key),
+		fmt.Sprintf(
+			"SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d,1",
+			l.keys,
+			l.from,
+			where,
+			l.order,
+			w.table.chunk-1,
+		),
+	)
+	if err != nil {
+		return nil, err
+	}
+	var end key
+	if len(last) > 0 {
+		end = keyIn(last[0], len(l.key))
+	}
+	if end != nil && end.id() == w.after.id() {
+		return nil, doubtf("the %s does not keep the order of its key", roles[w.guide])
+	}
+	where += " AND " + l.beyond("<=", end)
+	var sums [2]cells
+	began := time.Now()
+	err = w.both(func(s *session) (err error) {
+		sums[s.side], err = s.sum(ctx, l, where)
+		return err
+	})
+	// The way to a distant server takes the same time for any number of rows.
+	took := time.Since(began) - max(w.run.servers[source].latency, w.run.servers[replica].latency)
+	if err == nil && !sums[source].equal(sums[replica]) {
+		suspects, err = w.differing(ctx, where)
+	}
+	if err != nil {
+		return nil, err
+	}
+	w.table.Rows += sums[source][0]
+	w.after, w.ended = end, end == nil
+	w.table.chunk = max(1, min(w.most, int(time.Duration(w.table.chunk)*chunkTime/max(took, chunkTime/4))))
+	return suspects, nil
+}
+
+// both is run.both, and makes a server that has failed the guide.
+func (w *walker) both(f func(*session) error) error {
+	var failed [2]error
+	err := w.run.both(func(s *session) error {
+		failed[s.side] = f(s)
+		return failed[s.side]
+	})
+	if failed[w.guide] == nil && err != nil {
+		w.guide = 1 - w.guide
+	}
+	return err
+}
+
+// differing returns the keys of the rows of a chunk whose hashes differ.
+func (w *walker) differing(ctx context.Context, where string) (keys []key, err error) {
+	l := w.table.layout
+	var found [2]map[string]cells
+	var order [2][]key
+	err = w.both(func(s *session) (err error) {
+		found[s.side], order[s.side], err = s.hashes(ctx, l, []string{l.row}, where, 2*w.most)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for side, listed := range order {
+		for _, k := range listed {
+			a, b := found[source][k.id()], found[replica][k.id()]
+			if !a.equal(b) && (side == source || a == nil) {
+				keys = append(keys, k)
+			}
+		}
+	}
+	return keys, nil
+}
+
+// hashes returns the cells of some rows by the ids of their keys, and the keys in the server's order. It reads at
+// most limit rows.
+func (s *session) hashes(
+	ctx context.Context, l *layout, hashes []string, where string, limit int,
+) (found map[string]cells, order []key, err error) {
+	rows, err := s.rows(
+		ctx,
+		len(l.key)+len(hashes),
+		fmt.Sprintf(
+			"SELECT %s,%s FROM %s WHERE %s LIMIT %d",
+			l.keys,
+			strings.Join(hashes, ","),
+			l.from,
+			where,
+			limit+1,
+		),
+	)
+	if len(rows) > limit {
+		return nil, nil, doubt{errTooManyRows}
+	}
+	found = make(map[string]cells, len(rows))
+	for _, row := range rows {
+		k := keyIn(row, len(l.key))
+		sums := found[k.id()]
+		if sums == nil {
+			sums = make(cells, 1+len(hashes))
+			found[k.id()], order = sums, append(order, k)
+		}
+		sums[0]++
+		for i, text := range row[len(k):] {
+			h, err := strconv.ParseUint(string(text), 16, 64)
+			if err != nil {
+				return nil, nil, doubtf("the %s returns no hash for a row", s.role())
+			}
+			sums[1+i] += h
+		}
+	}
+	return found, order, err
+}
