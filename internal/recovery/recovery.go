@@ -57,6 +57,8 @@ type Recovery struct {
 	TakeOver bool
 	// Waiting is called before Begin waits for the lease, with the time that this takes. It may be nil.
 	Waiting func(time.Duration)
+	// Claiming is called when the new node is complete, before Begin changes the archive. It may be nil.
+	Claiming func(context.Context) error
 	// Progress is called with the bytes that were loaded, and their total.
 	Progress func(done, all uint64)
 	Log      *slog.Logger
@@ -77,6 +79,8 @@ type Archived struct {
 	// Settings are those of the cluster. They are missing if NoSettings says why.
 	Settings   meta.Settings
 	NoSettings error
+	// Nodes is archive.Saved.Nodes.
+	Nodes map[string]string
 	// Damaged has the files whose descriptions are damaged. Only the newest are among the Files.
 	Damaged []archive.Damage
 	// Lacks and Doubt are those of archive.Audit.
@@ -111,7 +115,8 @@ func (r *Recovery) Look(ctx context.Context) (found Archived, err error) {
 		return found, err
 	}
 	found.Activity, found.looked = activity, looked
-	found.Settings, found.NoSettings = r.Archive.Settings(ctx)
+	saved, err := r.Archive.Saved(ctx)
+	found.Settings, found.Nodes, found.NoSettings = saved.Settings, saved.Nodes, err
 	if found.NoSettings != nil && !errors.Is(found.NoSettings, archive.ErrNoSettings) &&
 		!errors.Is(found.NoSettings, archive.ErrNoIdentity) {
 		return found, found.NoSettings
@@ -254,6 +259,11 @@ func (r *Recovery) Begin(ctx context.Context, from Archived) (b Begun, err error
 	}
 	if err := r.checkSilent(ctx, from); err != nil {
 		return b, fmt.Errorf("nothing was changed: %w", err)
+	}
+	if r.Claiming != nil {
+		if err := r.Claiming(ctx); err != nil {
+			return b, err
+		}
 	}
 	o := from.Owner
 	o.ClusterID, o.Began, o.Fork, o.OwnFiles = b.ClusterID, time.Now().UTC(), b.End, from.OwnFiles

@@ -1,6 +1,7 @@
 package enroll
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -59,7 +60,7 @@ func NewBundle(settings map[string]string, reads bool, now time.Time) (Bundle, e
 		b.Files["archive-identity-file"] = fmt.Appendf(nil, "# public key: %s\n%s\n", identity.Recipient(), identity)
 	}
 	if reads {
-		b.Settings["reads-user"] = ReadsUser
+		b.Settings["reads-user"] = cmp.Or(settings["reads-user"], ReadsUser)
 		// The prefix has the kinds of characters that MySQL's validate_password demands.
 		b.Files["reads-password-file"] = []byte("Kb1-" + peer.NewSecret()[:28] + "\n")
 	}
@@ -122,16 +123,23 @@ func BundleOf(cfg *config.Config, getenv func(string) string) (Bundle, error) {
 	if ArchiveDir(cfg.Archive.URL) != "" { // the directory itself is not asked, because its mount may hang
 		b.ArchiveGID = LocalGID()
 	}
-	// A login with a session token ends soon, so a copy would not last.
-	if strings.HasPrefix(cfg.Archive.URL, "s3:") && getenv("AWS_SESSION_TOKEN") == "" {
-		b.Environment = map[string]string{}
-		for _, name := range bucketVariables() {
-			if value := getenv(name); value != "" {
-				b.Environment[name] = value
-			}
+	b.Environment = BucketLogin(cfg.Archive.URL, getenv)
+	return b, nil
+}
+
+// BucketLogin returns the variables with the credentials for an archive, or nil. A login with a session token ends
+// soon, so a copy would not last.
+func BucketLogin(address string, getenv func(string) string) map[string]string {
+	if !strings.HasPrefix(address, "s3:") || getenv("AWS_SESSION_TOKEN") != "" {
+		return nil
+	}
+	login := map[string]string{}
+	for _, name := range bucketVariables() {
+		if value := getenv(name); value != "" {
+			login[name] = value
 		}
 	}
-	return b, nil
+	return login
 }
 
 func bucketVariables() []string {

@@ -54,13 +54,16 @@ func (m Machine) progressFile() string { return m.beside("unfinished") }
 
 // Progress describes an init or a join that has not finished.
 type Progress struct {
-	Command string `json:"command"` // init or join
+	Command string `json:"command"` // init, join or recover
 	Claim   string `json:"claim"`   // see Request
 	// Installed is true once the settings are in place. Then only the steps that need a running node
 	// remain.
 	Installed bool `json:"-"`
 	stored    bool
 }
+
+// recovering is what an interrupted `kingbus recover` leaves in the data directory. Its next run removes that.
+const recovering = "recovering"
 
 // ErrInstalled is returned for a machine that is a node already.
 var ErrInstalled = errors.New("this machine is a node already")
@@ -102,7 +105,7 @@ func (m Machine) Inspect(command, dataDir string) (Progress, error) {
 		return p, err
 	}
 	for _, f := range found {
-		if f.Name() != "lost+found" {
+		if f.Name() != "lost+found" && (command != "recover" || f.Name() != recovering) {
 			return p, fmt.Errorf("%w: the data directory %s is not empty", ErrInstalled, dataDir)
 		}
 	}
@@ -217,6 +220,26 @@ func (m Machine) give(path string) error {
 		return nil
 	}
 	return os.Chown(path, m.Service.UID, m.Service.GID)
+}
+
+// GiveAll makes the service the owner of a directory and of all that it has. It follows no link out of it.
+func (m Machine) GiveAll(dir string) error {
+	if m.Service == nil {
+		return nil
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+		if err == nil {
+			err = root.Lchown(name, m.Service.UID, m.Service.GID)
+		}
+		if errors.Is(err, fs.ErrNotExist) { // the node may run already
+			return nil
+		}
+		return err
+	}), root.Close())
 }
 
 func syncDir(dir string) error {

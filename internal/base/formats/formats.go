@@ -78,6 +78,9 @@ const ArchivedClock = 9
 // FinalArchive is the data format from which the cluster and its archive record that the binlog ends on purpose.
 const FinalArchive = 11
 
+// ArchivedNodes is the data format from which the archive has the common settings of the nodes.
+const ArchivedNodes = 11
+
 // SlotPrefix is the prefix of the keys of slots. The name of the slot follows it.
 const SlotPrefix = "slots/"
 
@@ -376,7 +379,10 @@ func objects() []Record {
 		},
 		{Object, "parts/", 5, nil, "a part of a binlog file that is not archived as a whole yet"},
 		{Object, "errant/", Healing, nil, "errant transactions that kingbus has removed from a server by itself"},
-		{Object, "settings/", 5, nil, "the settings of the cluster"},
+		{
+			Object, "settings/", 5, map[string]uint16{"nodes": ArchivedNodes},
+			"the settings of the cluster, and those that the nodes have in common",
+		},
 		{
 			Object, "state/", 6,
 			map[string]uint16{

@@ -32,6 +32,7 @@ func Waiting(format uint16) (out []string) {
 		{Filtered, "the record of a replication filter that was removed"},
 		{Drifts, "the lasting record of a failed backup test, and the preference for backups of known servers"},
 		{Differences, "the record of `kingbus server compare`, and the finding about different rows"},
+		{ArchivedNodes, "the settings of the nodes in the archive, for `kingbus recover --init`"},
 		{FinalArchive, "the record of `kingbus server leave` that the archive ends on purpose"},
 	} {
 		if feature.since > format {

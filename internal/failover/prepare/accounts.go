@@ -1,6 +1,7 @@
 package prepare
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -192,10 +193,35 @@ func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string
 		a.table = ""
 		return err
 	})
-	if wire.IsCode(err, wire.ErAccessDenied) {
+	switch {
+	case !wire.IsCode(err, wire.ErAccessDenied):
+	case p.opts.ResetPasswords && p.mayReset(s, a):
+		name, err = p.resetPassword(ctx, s, a)
+	default:
 		err = p.foreignAccount(ctx, s, a)
 	}
 	return name, a, err
+}
+
+// mayReset reports whether a new password for an account leaves the nodes their access to a server.
+func (p *Plan) mayReset(s *server, a account) bool {
+	follows := s == p.source() && p.view.Connected && a.User == cmp.Or(p.view.User, p.opts.LinkUser)
+	return !follows && (!s.managed || a.User != p.opts.Account.User)
+}
+
+// resetPassword adds the statements that give an account its password. It returns the name that gets the privileges.
+func (p *Plan) resetPassword(ctx context.Context, s *server, a account) (string, error) {
+	names, err := p.namesAt(ctx, s, a.User)
+	for _, name := range names {
+		s.accounts = append(s.accounts, "ALTER USER IF EXISTS "+name+" IDENTIFIED BY "+instance.Literal(a.Password))
+	}
+	p.warn("%s gets the password of %s at %s. Clients with the former one can no longer log in", a.User, a.where,
+		s.Name)
+	name := instance.QuoteAccount(a.User + "@%")
+	if len(names) > 0 && !slices.Contains(names, name) {
+		name = names[0]
+	}
+	return name, cmp.Or(err, p.checkPolicy(s, a))
 }
 
 // foreignAccount returns the error for an account with an unknown password. Its cluster may be lost, so that
@@ -210,9 +236,14 @@ func (p *Plan) foreignAccount(ctx context.Context, s *server, a account) error {
 	if p.followsOnly(s) && !p.commitsWait(p.source()) { // as planAccounts creates it
 		statements, where = p.source().Writing(drop), "the source"
 	}
+	reset := ""
+	if p.mayReset(s, a) {
+		reset = " If the password is lost, as after a disaster, run this command again with --reset-passwords, " +
+			"which sets those of all accounts of kingbus."
+	}
 	return fmt.Errorf("%s has the account %s already, but refuses the password of %s from this machine. "+
-		"Another node or another cluster may have created it. Put its password into that file. If nothing uses the "+
-		"account, run `%s` on %s instead", s.Name, a.User, a.where, strings.Join(statements, "; "), where)
+		"Another node or another cluster may have created it. Put its password into that file.%s If nothing uses the "+
+		"account, run `%s` on %s instead", s.Name, a.User, a.where, reset, strings.Join(statements, "; "), where)
 }
 
 // statements returns those that give an account its privileges. They always begin with its

@@ -48,6 +48,8 @@ type Options struct {
 	NoSemiSync, NoClone bool
 	// Rewind also grants the privileges for a rewind. View.Rewinds implies it.
 	Rewind bool
+	// ResetPasswords gives these accounts their passwords where they exist with other ones.
+	ResetPasswords bool
 	// IgnoreClients are accounts whose binlog clients need no change when GTIDs are turned on.
 	IgnoreClients []string
 	Dial          mysqlctl.Dialer

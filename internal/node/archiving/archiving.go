@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/admin/enroll"
 	"kingbus/internal/base/budget"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
@@ -95,6 +96,7 @@ func (a *Archiver) prepareUploads(p Progress) {
 		Left:         p.Left,
 		Peers:        a.Peers,
 		Protecting:   p.Protecting,
+		Nodes:        enroll.Archived(a.Settings),
 		Log:          a.Log.With("part", "archive"),
 	})
 	a.answerPreview()

@@ -16,7 +16,7 @@ import (
 	"kingbus/internal/storage/archive/store"
 )
 
-// ErrNoRecipient is returned by PutSettings if there is nobody to encrypt for.
+// ErrNoRecipient is returned by Save if there is nobody to encrypt for.
 var ErrNoRecipient = errors.New("the settings of the cluster have passwords, so they are archived only if they are " +
 	"encrypted: name a recipient with --archive-recipient")
 
@@ -31,6 +31,14 @@ type savedSettings struct {
 	Version  int                        `json:"version"`
 	Revision uint64                     `json:"revision,string"`
 	Values   map[string]json.RawMessage `json:"values"`
+	Nodes    map[string]string          `json:"nodes,omitempty"`
+}
+
+// Saved are the settings that a recovery gets back.
+type Saved struct {
+	meta.Settings
+	// Nodes has the settings that the nodes have in common, without secrets. It is nil if they are not known.
+	Nodes map[string]string
 }
 
 type settingsObject struct {
@@ -50,9 +58,14 @@ func parseSettingsObject(o store.Object) (settingsObject, bool) {
 		folder && ok && err == nil && strings.HasPrefix(rest, "-t") && strings.HasSuffix(rest, ".json.age")
 }
 
-// PutSettings stores the settings of the cluster, encrypted, and removes older ones. It keeps
-// older ones that are encrypted only for keys that this node does not know.
+// PutSettings is Save without the settings of the nodes.
 func (a *Archive) PutSettings(ctx context.Context, w Writer, s meta.Settings) error {
+	return a.Save(ctx, w, Saved{Settings: s})
+}
+
+// Save stores the settings, encrypted, and removes older ones. It keeps
+// older ones that are encrypted only for keys that this node does not know.
+func (a *Archive) Save(ctx context.Context, w Writer, s Saved) error {
 	to := a.recipients()
 	if len(to) == 0 {
 		return ErrNoRecipient
@@ -63,7 +76,7 @@ func (a *Archive) PutSettings(ctx context.Context, w Writer, s meta.Settings) er
 	var text bytes.Buffer
 	values := json.NewEncoder(&text)
 	values.SetEscapeHTML(false) // the values stay as they are
-	if err := values.Encode(savedSettings{version, s.Revision, s.Values}); err != nil {
+	if err := values.Encode(savedSettings{version, s.Revision, s.Values, s.Nodes}); err != nil {
 		return err
 	}
 	older, err := a.settingsObjects(ctx)
@@ -133,34 +146,40 @@ func (a *Archive) PresentKeys(ctx context.Context) ([]string, error) {
 	return keysOf(newest.name), err
 }
 
-// Settings returns the newest settings in the archive. Errors: ErrNoSettings, ErrNoIdentity.
+// Settings is Saved without the settings of the nodes.
 func (a *Archive) Settings(ctx context.Context) (meta.Settings, error) {
+	s, err := a.Saved(ctx)
+	return s.Settings, err
+}
+
+// Saved returns the newest settings in the archive. Errors: ErrNoSettings, ErrNoIdentity.
+func (a *Archive) Saved(ctx context.Context) (Saved, error) {
 	newest, err := a.newestSettings(ctx)
 	if err != nil {
-		return meta.Settings{}, err
+		return Saved{}, err
 	}
 	if newest.name == "" {
-		return meta.Settings{}, ErrNoSettings
+		return Saved{}, ErrNoSettings
 	}
 	if len(a.Identities) == 0 {
-		return meta.Settings{}, fmt.Errorf("%s: %w", newest.name, explainKey(&age.NoIdentityMatchError{}))
+		return Saved{}, fmt.Errorf("%s: %w", newest.name, explainKey(&age.NoIdentityMatchError{}))
 	}
 	body, err := a.get(ctx, newest.name, 0, -1)
 	if err != nil {
-		return meta.Settings{}, err
+		return Saved{}, err
 	}
 	defer func() { _ = body.Close() }() // only read
 	plain, err := age.Decrypt(body, a.Identities...)
 	if err != nil {
-		return meta.Settings{}, fmt.Errorf("read %s: %w", newest.name, explainKey(err))
+		return Saved{}, fmt.Errorf("read %s: %w", newest.name, explainKey(err))
 	}
 	text, err := io.ReadAll(io.LimitReader(plain, maxSettings+1))
 	if err != nil {
-		return meta.Settings{}, damaged(newest.name, err)
+		return Saved{}, damaged(newest.name, err)
 	}
 	var s savedSettings
 	if err := decode(newest.name, text, maxSettings, &s); err != nil {
-		return meta.Settings{}, err
+		return Saved{}, err
 	}
-	return meta.Settings{Revision: s.Revision, Values: s.Values}, nil
+	return Saved{meta.Settings{Revision: s.Revision, Values: s.Values}, s.Nodes}, nil
 }

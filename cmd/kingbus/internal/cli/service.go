@@ -1,13 +1,11 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"regexp"
@@ -16,6 +14,7 @@ import (
 
 	"kingbus/internal/admin/enroll"
 	"kingbus/internal/base/input"
+	"kingbus/internal/base/machine"
 	"kingbus/internal/settings/config"
 )
 
@@ -96,17 +95,17 @@ func startService(ctx context.Context, m enroll.Machine, cfg *config.Config, noS
 	if unit == "" {
 		return false, nil
 	}
-	dir := "/etc/systemd/system/" + unit + ".service.d"
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	dropIn := machine.File{
+		Path: machine.DropIn(unit, "directories.conf"), Text: string(writableDirectories(cfg)), Mode: 0o644,
+	}
+	if err := dropIn.Write(); err != nil {
 		return false, err
 	}
-	if err := os.WriteFile(filepath.Join(dir, "directories.conf"), writableDirectories(cfg), 0o644); err != nil {
+	if _, err := machine.Systemctl(ctx, "daemon-reload"); err != nil || noStart {
 		return false, err
 	}
-	if err := Systemctl(ctx, "daemon-reload"); err != nil || noStart {
-		return false, err
-	}
-	return true, Systemctl(ctx, "enable", "--now", unit)
+	_, err = machine.Systemctl(ctx, "enable", "--now", unit)
+	return true, err
 }
 
 // systemDirectory matches the paths that ProtectSystem=full makes read-only.
@@ -139,12 +138,4 @@ func writableDirectories(cfg *config.Config) []byte {
 			"RestrictSUIDSGID=no\nSystemCallFilter=@chown\n"...)
 	}
 	return text
-}
-
-// Systemctl runs systemctl. Its error has the output.
-func Systemctl(ctx context.Context, args ...string) error {
-	if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
-	}
-	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -312,4 +313,12 @@ func OwnNames(hostname string) []string {
 		}
 	}
 	return append(names, "localhost", "127.0.0.1", "::1")
+}
+
+// JoinLine returns the command that joins the cluster of the node with the API at address.
+func JoinLine(address string) string {
+	if host, port, err := net.SplitHostPort(address); err == nil && port == strconv.Itoa(DefaultAdminPort) {
+		address = host
+	}
+	return "kingbus join " + input.Shell(address)
 }

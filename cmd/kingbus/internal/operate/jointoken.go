@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -47,20 +45,12 @@ of the nodes to its owner.`,
 			return err
 		}
 		fmt.Fprintf(p.Stderr, "This token works once, until %s. On the new machine, give it to `%s`.\n",
-			token.Expires.Format(time.RFC3339), cli.Printable(JoinLine(token.Address)))
+			token.Expires.Format(time.RFC3339), cli.Printable(cli.JoinLine(token.Address)))
 		if token.ID != "" { // an older node sends none
 			fmt.Fprintf(p.Stderr, "To revoke it, run `kingbus node token revoke %s`.\n", cli.Printable(token.ID))
 		}
 		return out.Result(token, cli.Printable(token.Token))
 	})
-}
-
-// JoinLine returns the command that joins the cluster of the node with the API at address.
-func JoinLine(address string) string {
-	if host, port, err := net.SplitHostPort(address); err == nil && port == strconv.Itoa(cli.DefaultAdminPort) {
-		address = host
-	}
-	return "kingbus join " + input.Shell(address)
 }
 
 // ReadJoinToken reads and checks a token.

@@ -85,6 +85,8 @@ func serverPrepareCommand(p cli.Process) *cobra.Command {
 	flags.BoolVar(&r.opts.Rewind, "rewind", false,
 		"let kingbus read and change all rows, so that it can reverse the errant transactions of an old source; "+
 			"the setting rejoin=rewind implies this flag")
+	flags.BoolVar(&r.opts.ResetPasswords, "reset-passwords", false,
+		"if accounts of kingbus exist with passwords that are lost, as after a disaster, give them new ones")
 	flags.BoolVar(&r.opts.FollowOnly, "follow-only", false, "only create the accounts with which kingbus "+
 		"replicates from the servers; kingbus cannot promote them")
 	flags.StringVar(&r.opts.Account.User, "account", "",

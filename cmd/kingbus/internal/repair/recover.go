@@ -60,6 +60,11 @@ locks the former cluster out of the archive for good. So the command first watch
 for up to 75 seconds, and refuses if that cluster still writes. Do not use it for a rehearsal:
 ` + "`kingbus restore --archive`" + ` is safe for that.
 
+On a new machine, run it as root, and add --init. You then need only the archive and its key.
+The command creates the settings, the certificates and the systemd drop-in, and starts the node.
+It never overwrites settings, and you can repeat it after a failure. At the end, it says which
+secrets have changed, and prints the remaining commands.
+
 If the MySQL servers are lost too, name the new primary with --new-source. The new cluster then
 forgets the servers that the old one managed, and does not replicate until you run
 ` + "`kingbus source start`" + `.`
@@ -71,7 +76,8 @@ func recoverCommand(p cli.Process) *cobra.Command {
 		Long:  recoverHelp,
 		Example: `  kingbus recover --data-dir /var/lib/kingbus
   kingbus recover --data-dir /var/lib/kingbus --dry-run
-  kingbus recover --data-dir /var/lib/kingbus --from-archive s3://backups/kingbus --archive-identity-file key.txt`,
+  kingbus recover --data-dir /var/lib/kingbus --from-archive s3://backups/kingbus --archive-identity-file key.txt
+  kingbus recover --init --from-archive file:///srv/archive --archive-identity-file archive.key`,
 		Args: cobra.NoArgs,
 	}
 	load := cli.SettingFlags(cmd, p, "data-dir", "node-name", "peer-listen", "peer-advertise", "archive-identity-file")
@@ -87,18 +93,27 @@ func recoverCommand(p cli.Process) *cobra.Command {
 		"s3://BUCKET/PREFIX or file:///DIR")
 	discard := cmd.Flags().Bool(discardFlag, false, "recover this data directory although the archive has later files")
 	lost := archiveFlags(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+	machine := initFlags(cmd, p)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		r := recoverer{p: p, confirmed: *yes, dry: *dry, asJSON: *asJSON, discard: *discard}
+		if r.lost, err = lost(*url != ""); err != nil {
+			return err
+		}
+		if err := machine.checkFlags(*url != ""); err != nil {
+			return err
+		}
+		if machine.wanted {
+			return machine.Explain(r.withInit(cmd.Context(), machine, *url))
+		}
 		cfg, err := load()
 		if err != nil {
 			return err
 		}
 		if cfg.DataDir == "" {
-			return cli.UsageError("no data directory: give --data-dir DIR")
+			return cli.UsageError("no data directory: give --data-dir DIR. On a new machine, add --init to " +
+				"--from-archive instead")
 		}
-		r := recoverer{p: p, dir: cfg.DataDir, confirmed: *yes, dry: *dry, asJSON: *asJSON, discard: *discard}
-		if r.lost, err = lost(*url != ""); err != nil {
-			return err
-		}
+		r.dir = cfg.DataDir
 		if *url != "" {
 			if err := checkOwner(cfg.DataDir); err != nil {
 				return cli.WithCode(cli.ExitFailed, err)
@@ -186,6 +201,7 @@ type recoverer struct {
 	asJSON    bool // standard output is only for the report
 	discard   bool // later files in the archive may be replaced
 	lost      archiveOptions
+	machine   *newMachine // nil without --init
 	plan      stream.RecoverPlan
 	archive   recovery.Comparison
 	refusal   error // the reason why the plan was not confirmed

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -27,7 +29,8 @@ import (
 
 // fromArchive begins a new cluster in an empty data folder with what an archive has.
 func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) error {
-	if err := recovery.CheckEmpty(r.dir); err != nil {
+	recovered := r.machine != nil && r.machine.recovered
+	if err := recovery.CheckEmpty(r.dir); err != nil && !recovered {
 		return err
 	}
 	from, warning, err := node.OpenArchive(ctx, settings, nil)
@@ -56,31 +59,18 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
-	report := RecoveredArchive{
-		Dir: r.dir, Archive: settings.URL, First: found.Files[0].Name, Oldest: found.Oldest, End: found.End,
-		Written: found.Written, Executed: found.Executed, Settings: found.NoSettings == nil,
-		LastWrite: found.Activity.Last.UTC(), SourceNames: found.SourceNames, OwnFiles: found.OwnFiles,
-		NewSource: r.lost.address(),
+	report := r.describe(ctx, from, found)
+	report.Archive = settings.URL
+	if r.machine != nil {
+		if report.Machine, err = r.machine.plan(settings, found); err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+		job.Claiming = r.machine.install
 	}
-	for _, d := range found.Damaged {
-		report.Damaged = append(report.Damaged, inspect.Damage{File: d.Name, Error: d.Err.Error()})
-	}
-	// If the backups cannot be listed, the binlog is recovered without them.
-	if l, err := binlogs.ListBackups(ctx, archive.New(from.Config)); err != nil {
-		fmt.Fprintln(r.p.Stderr, "warning: cannot list the backups:", cli.Printable(err.Error()))
-	} else if l.Summary.Any() {
-		report.Backups = &l.Summary
-	}
-	for _, l := range found.Lacks {
-		report.Incomplete = append(report.Incomplete, inspect.Damage{File: l.File, Error: l.Text})
-	}
-	report.Missing, report.Warning = inspect.Gaps(job.Archive.Files(), nil), found.Doubt
-	r.p.DoubtIf(len(report.Damaged)+len(report.Incomplete)+len(report.Missing) > 0 || report.Warning != "" ||
-		!report.Settings, "the archive may be incomplete")
 	if !r.asJSON {
 		fmt.Fprint(r.p.Stdout, archivedText(report, found))
 	}
-	if report.Done = r.agreed(); report.Done {
+	if report.Done = recovered && !r.dry || r.agreed(); report.Done {
 		if err := r.begin(ctx, &job, found, &report); err != nil {
 			return err
 		}
@@ -100,8 +90,58 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	return err
 }
 
-// begin completes the settings, creates the new cluster, and adds it to the report.
+// describe returns the plan.
+func (r *recoverer) describe(ctx context.Context, from *archive.Archive, found recovery.Archived) RecoveredArchive {
+	report := RecoveredArchive{
+		Dir: r.dir, First: found.Files[0].Name, Oldest: found.Oldest, End: found.End,
+		Written: found.Written, Executed: found.Executed, Settings: found.NoSettings == nil,
+		LastWrite: found.Activity.Last.UTC(), SourceNames: found.SourceNames, OwnFiles: found.OwnFiles,
+		NewSource: r.lost.address(),
+	}
+	for _, d := range found.Damaged {
+		report.Damaged = append(report.Damaged, inspect.Damage{File: d.Name, Error: d.Err.Error()})
+	}
+	// If the backups cannot be listed, the binlog is recovered without them.
+	if l, err := binlogs.ListBackups(ctx, archive.New(from.Config)); err != nil {
+		fmt.Fprintln(r.p.Stderr, "warning: cannot list the backups:", cli.Printable(err.Error()))
+	} else if l.Summary.Any() {
+		report.Backups = &l.Summary
+	}
+	for _, l := range found.Lacks {
+		report.Incomplete = append(report.Incomplete, inspect.Damage{File: l.File, Error: l.Text})
+	}
+	report.Missing, report.Warning = inspect.Gaps(from.Files(), nil), found.Doubt
+	r.p.DoubtIf(len(report.Damaged)+len(report.Incomplete)+len(report.Missing) > 0 || report.Warning != "" ||
+		!report.Settings, "the archive may be incomplete")
+	return report
+}
+
+// begin creates the new cluster. With --init, it also starts the node, and adds the next steps to the report.
 func (r *recoverer) begin(ctx context.Context, job *recovery.Recovery, found recovery.Archived,
+	report *RecoveredArchive) error {
+	m := r.machine
+	if m == nil {
+		return r.create(ctx, job, found, report)
+	}
+	site := recovery.SiteOf(found.Settings, r.lost.host, r.lost.port)
+	found.Settings.Values = recovery.KeepPasswords(found.Settings)
+	if m.recovered {
+		report.NewCluster, report.hasPassword = found.Owner.ClusterID, recovery.HasPassword(found.Settings.Values)
+	} else if err := os.MkdirAll(filepath.Dir(r.dir), 0o755); err != nil { // the service must pass through
+		return err
+	} else if err := r.create(ctx, job, found, report); err != nil {
+		return err
+	}
+	if err := m.start(ctx, report.Machine); err != nil {
+		return cli.Again(err)
+	}
+	report.Machine.Changes = m.changes(site, report.NewSource != "")
+	report.Machine.Next = m.steps(*report, site, found.Executed.IsMaria())
+	return nil
+}
+
+// create completes the settings, creates the new cluster, and adds it to the report.
+func (r *recoverer) create(ctx context.Context, job *recovery.Recovery, found recovery.Archived,
 	report *RecoveredArchive) (err error) {
 	if !report.Settings && !r.confirmed && cli.IsTerminal(r.p.Stdin) {
 		if report.given, err = r.askSettings(); err != nil {
@@ -155,6 +195,8 @@ type RecoveredArchive struct {
 	SourceNames bool   `json:"source_names"`
 	OwnFiles    uint32 `json:"own_files"`
 	NewSource   string `json:"new_source,omitempty"`
+	// Machine is missing without --init.
+	Machine *NewMachine `json:"machine,omitempty"`
 
 	given       recovery.Given // settings that the user has given instead
 	hasPassword bool           // the settings of the cluster have the password for the source
@@ -261,6 +303,9 @@ func archivedText(r RecoveredArchive, found recovery.Archived) string {
 	if r.NewSource != "" {
 		row("source", "%s, stopped until you run `kingbus source start`", cli.Printable(r.NewSource))
 	}
+	if r.Machine != nil {
+		r.Machine.rows(row)
+	}
 	cli.PrintBackups(row, "backups", r.Backups)
 	if !r.LastWrite.IsZero() {
 		row("last write", "%s, by the former cluster", cli.TimeText(r.LastWrite))
@@ -275,48 +320,76 @@ To rehearse, use "kingbus restore --archive" instead.
 }
 
 func archivedSteps(r RecoveredArchive) string {
+	text := fmt.Sprintf("\nDone: the directory belongs to the new cluster %d. Its last event is from %s.\n",
+		r.NewCluster, cli.TimeText(r.Written))
+	if r.Machine != nil {
+		return text + r.Machine.text()
+	}
 	steps := []string{
 		"Start this node with the settings of a lost node: `systemctl enable --now kingbus`, or `kingbus serve`.",
 	}
-	if r.NewSource != "" && r.Backups.Any() && r.Backups.Last().Present() {
+	if r.restores() {
 		steps = append(steps, "On the machine of "+cli.Printable(r.NewSource)+
 			", restore the data, and start the server: "+
 			"`kingbus restore into DIR --to latest --archive "+input.Shell(r.Archive)+
 			" --archive-identity-file KEY`.")
-	} else if r.NewSource != "" {
+	}
+	steps = append(steps, r.sourceSteps()...)
+	if r.NewSource != "" {
+		steps = append(steps, "Follow that server: `kingbus source start`.")
+	}
+	steps = append(steps, r.settingSteps()...)
+	steps = append(steps, "Start the other nodes with empty data directories and --join instead of --initial-cluster, "+
+		"and add them with `kingbus node add NAME HOST:PORT`.")
+	text += "\n"
+	for i, step := range steps {
+		text += fmt.Sprintf("%d. %s\n", i+1, step)
+	}
+	return text
+}
+
+// restores reports whether the new source can get its data from a backup in the archive.
+func (r RecoveredArchive) restores() bool {
+	return r.NewSource != "" && r.Backups.Any() && r.Backups.Last().Present()
+}
+
+// sourceSteps returns what a new source needs before kingbus follows it, other than such a restore.
+func (r RecoveredArchive) sourceSteps() (steps []string) {
+	if r.NewSource == "" {
+		return nil
+	}
+	if !r.restores() {
 		steps = append(steps,
 			"Load the newest backup into an empty MySQL server at "+cli.Printable(r.NewSource)+".",
 			"Replay the binlog: `kingbus restore replay "+input.Shell(r.NewSource)+
 				" --to latest --user USER --backup-gtids BACKUP`.")
 	}
-	if r.NewSource != "" {
-		if !r.hasPassword {
-			steps = append(steps, "Unless that server is the --source in the settings of the node, give the "+
-				"password for it: `kingbus source change --password-file FILE`.")
-		}
-		steps = append(steps, "Follow that server: `kingbus source start`.")
+	switch {
+	case r.hasPassword:
+	case r.Machine != nil:
+		steps = append(steps, "Give the login for that server: `kingbus source change --user USER --password-file FILE`.")
+	default:
+		steps = append(steps, "Unless that server is the --source in the settings of the node, give the "+
+			"password for it: `kingbus source change --password-file FILE`.")
 	}
-	if !r.Settings {
-		again := "Create the accounts again"
-		if len(r.given) > 0 {
-			again = "Create the other accounts again"
-		}
-		steps = append(steps, again+", with `kingbus user add`.")
-		if !r.given.HasSource() && r.NewSource == "" {
-			steps = append(steps,
-				"If the source is not in the settings of the node, set it with `kingbus source change`.")
-		}
-		steps = append(steps,
-			"Add the managed servers and the slots again, with `kingbus server add` and `kingbus slot create`.")
+	return steps
+}
+
+// settingSteps returns what the operator has to set again if the archive has no settings.
+func (r RecoveredArchive) settingSteps() []string {
+	if r.Settings {
+		return nil
 	}
-	steps = append(steps, "Start the other nodes with empty data directories and --join instead of --initial-cluster, "+
-		"and add them with `kingbus node add NAME HOST:PORT`.")
-	text := fmt.Sprintf("\nDone: the directory belongs to the new cluster %d. Its last event is from %s.\n\n",
-		r.NewCluster, cli.TimeText(r.Written))
-	for i, step := range steps {
-		text += fmt.Sprintf("%d. %s\n", i+1, step)
+	again := "Create the accounts again"
+	if len(r.given) > 0 {
+		again = "Create the other accounts again"
 	}
-	return text
+	steps := []string{again + ", with `kingbus user add`."}
+	if !r.given.HasSource() && r.NewSource == "" {
+		steps = append(steps, "If the source is not in the settings of the node, set it with `kingbus source change`.")
+	}
+	return append(steps,
+		"Add the managed servers and the slots again, with `kingbus server add` and `kingbus slot create`.")
 }
 
 // lackRows adds to the plan what the archive lacks.

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/cmd/kingbus/internal/operate"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/enroll"
 	"kingbus/internal/base/input"
@@ -305,7 +304,7 @@ func (in *initializer) next(cfg *config.Config) []nextStep {
 	steps := []nextStep{
 		{
 			"Add two more machines. Install kingbus on each, and run this here",
-			in.Command("node token") + " | ssh MACHINE " + operate.JoinLine(net.JoinHostPort(host, port)),
+			in.Command("node token") + " | ssh MACHINE " + cli.JoinLine(net.JoinHostPort(host, port)),
 		},
 		{"Then prepare the MySQL servers, the source first", in.Command("server prepare HOST…")},
 	}

@@ -38,6 +38,9 @@ func (t *term) storeSettings(ctx context.Context) error {
 	if err := t.checkSettings(ctx); err != nil {
 		return err
 	}
+	if t.common == nil && t.Nodes != nil && t.Stream.Status().Node.Format >= formats.ArchivedNodes {
+		t.common, t.revision = t.Nodes, 0
+	}
 	now := t.Stream.Settings()
 	if now.Revision == t.revision {
 		return nil
@@ -51,7 +54,7 @@ func (t *term) storeSettings(ctx context.Context) error {
 				return err
 			}
 		}
-		err := t.Archive.PutSettings(ctx, t.writer, now)
+		err := t.Archive.Save(ctx, t.writer, archive.Saved{Settings: now, Nodes: t.common})
 		if errors.Is(err, archive.ErrNoRecipient) {
 			t.noteSettings(SettingsLeftOut, text)
 			err = nil

@@ -62,6 +62,8 @@ type Config struct {
 	Peers func() []Peer
 	// Protecting is formats.Protecting for the protections whose use the settings do not show. It may be nil.
 	Protecting func() uint16
+	// Nodes is archive.Saved.Nodes.
+	Nodes map[string]string
 	// Hold is that of the stream's retention. It may be nil.
 	Hold *Hold
 	Log  *slog.Logger
@@ -144,16 +146,17 @@ type term struct {
 	began   time.Time  // when the cluster was found to own the archive
 	listing sync.Mutex // held during readBackups
 	// These belong to one task each.
-	stored    time.Time // when storePart last had nothing more to store
-	ingest    ingest    // of storeFiles
-	merger    merger    // of storePart
-	cleaned   time.Time // when remove last cleaned up
-	required  bool      // whether remove has required the format of long-term backups
-	revision  uint64    // of the settings that storeSettings has seen
-	savedAt   time.Time // when it last stored them
-	checkedAt time.Time // when it last saw the settings in the store
-	protected uint16    // the minimum format that it has stored for Protecting
-	keys      []string  // for which it encrypts
+	stored    time.Time         // when storePart last had nothing more to store
+	ingest    ingest            // of storeFiles
+	merger    merger            // of storePart
+	cleaned   time.Time         // when remove last cleaned up
+	required  bool              // whether remove has required the format of long-term backups
+	revision  uint64            // of the settings that storeSettings has seen
+	savedAt   time.Time         // when it last stored them
+	checkedAt time.Time         // when it last saw the settings in the store
+	protected uint16            // the minimum format that it has stored for Protecting
+	keys      []string          // for which it encrypts
+	common    map[string]string // Config.Nodes, once the data format has them
 	state     stateTask
 	audits    auditTask
 }
