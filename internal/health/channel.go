@@ -71,7 +71,7 @@ func skipsErrors(c *Case) (all Findings) {
 		has := name + " = " + c.Variables[name]
 		all = append(all, when(c.Variables[name] != "" && c.Variables[name] != v[1], Finding{
 			Text: "its applier ignores errors (" + has + "), so its data may differ from those of the source",
-			Next: "remove that setting, and compare the tables, for example with pt-table-checksum", Detail: has,
+			Next: "remove that setting. " + c.compareAdvice(""), Detail: has,
 		})...)
 	}
 	return all

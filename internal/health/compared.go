@@ -77,3 +77,18 @@ func rowsDiffer(c *Case) (all Findings) {
 	}
 	return all
 }
+
+// compareAdvice returns a sentence that says how to compare the tables of the server, and when that works. flags
+// follow the command.
+func (c *Case) compareAdvice(flags string) string {
+	command := "`" + CompareCommand(c.Name) + flags + "` compares its tables with those of the source"
+	switch {
+	case !c.Managed:
+		return "Once kingbus manages it, `kingbus server compare` compares the tables: see docs/compare.md"
+	case c.Source == nil:
+		return "`kingbus server compare" + flags + "` compares the tables of a replica with it"
+	case c.Final || !c.Replicating:
+		return "Once it replicates from a running source, " + command
+	}
+	return command
+}

@@ -78,6 +78,7 @@ func notInnoDB(c *Case) Findings {
 func unverifiedCopy(c *Case) Findings {
 	return when(c.Unverified != "", Finding{
 		Text: "its last rebuild may have left out rows: " + c.Unverified, Detail: c.Name,
-		Next: "compare its tables with those of another server, above all those that are not InnoDB tables",
+		Next: c.compareAdvice("") + ". If they are equal, run `" +
+			Finding{ID: UnverifiedCopy, Server: c.Name}.AcceptCommand() + "`",
 	})
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"regexp"
 	"strings"
 
 	"kingbus/internal/base/input"
@@ -111,7 +112,11 @@ func crashedUnsynced(c *Case) Findings {
 			Next: "see `kingbus check`. If you have removed this server, run `kingbus server add` before that check",
 		}}
 	}
-	return when(c.Crash != "", Crashed(c.Name, c.Crash, c.MariaDB()))
+	f := Crashed(c.Name, c.Crash, c.MariaDB())
+	if c.Managed && (c.Source == nil || c.Replicating) { // no rejoin works before the finding has ended
+		f.Next += ". " + c.compareAdvice("")
+	}
+	return when(c.Crash != "", f)
 }
 
 // MoreTables ends a Distrust.NonTransactional that does not name all tables. It is stored, so it must not change.
@@ -122,6 +127,9 @@ func CrashedWith(tables string) string {
 	return "a crash may have left changes that are in no binlog in its tables without transactions: " + tables
 }
 
+// plainTables matches a list of names that need no quotes.
+var plainTables = regexp.MustCompile(`^\w+\.\w+(, \w+\.\w+)*$`)
+
 // crashedTables begins with the rejoin. Before it, even a sound table differs from the source's, and the server would
 // later apply changes that a copy already has.
 func crashedTables(c *Case) Findings {
@@ -129,27 +137,21 @@ func crashedTables(c *Case) Findings {
 		return nil
 	}
 	f := Finding{ID: CrashedTables, Server: c.Name, Detail: c.NonTransactional, Text: CrashedWith(c.NonTransactional)}
-	if c.Source == nil {
-		f.Next = "it is the source now, so check these rows with your application, and compare the replicas with it. " +
-			"Then run `" + f.AcceptCommand() + "`"
-		return Findings{f}
-	}
 	named, more := strings.CutSuffix(c.NonTransactional, MoreTables)
-	tables := strings.Split(named, ", ")
-	var quoted []string
-	for _, name := range tables {
-		quoted = append(quoted, tableInSQL(name))
+	tables, flags := strings.Split(named, ", "), ""
+	if !more && plainTables.MatchString(named) { // otherwise, all tables are compared
+		flags = " --table " + strings.Join(tables, " --table ")
+	}
+	if c.Source == nil {
+		f.Next = "it is the source now, so check these rows with your application. " + c.compareAdvice(flags) +
+			". Then run `" + f.AcceptCommand() + "`"
+		return Findings{f}
 	}
 	if !c.Replicating {
 		f.Next = "first run `" + c.rejoin() + "`. Then "
 	}
-	f.Next += "pause the writes to these tables, wait until it has the GTIDs of the source, and run " +
-		inSentence("CHECKSUM TABLE "+strings.Join(quoted, ", ")) + " on both servers"
-	if more {
-		f.Next += ", also for the other tables without transactions"
-	}
-	f.Next += ". If the results are equal, run `" + f.AcceptCommand() + "`. If they differ, or if a corrupt table " +
-		"stops its replication, "
+	f.Next += "run `" + CompareCommand(c.Name) + flags + "`. If the tables are equal, run `" + f.AcceptCommand() +
+		"`. If they differ, or if a corrupt table stops its replication, "
 	if c.MariaDB() {
 		f.Next += c.replaceData() + ", and then accept the finding"
 	} else {

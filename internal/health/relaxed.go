@@ -53,6 +53,9 @@ func crashedRelaxed(c *Case) Findings {
 	if c.Source == nil && c.Backup == nil {
 		f.Next += ". Before that, make a sound server the source"
 	}
+	if c.Managed && !c.Relaxed.Own() { // such a server does not replicate before its rebuild
+		f.Next += ". " + c.compareAdvice("")
+	}
 	if c.Relaxed.Own() && c.Rebuilds && !c.Replicating && c.Left == "" && c.Rewinding == "" && c.Backup == nil {
 		f.Next = "kingbus rebuilds it by itself"
 		if c.Source == nil {
@@ -83,7 +86,7 @@ func relaxedFailover(c *Case) Findings {
 	if c.Untracked != "" {
 		f = Finding{Text: "after a crash with relaxed syncs, it may lack confirmed rows. " +
 			"kingbus would not notice that, because " + c.Untracked}
-		f.Next = "compare its tables with those of another server after each crash"
+		f.Next = "check its rows after each crash. " + c.compareAdvice("")
 	}
 	relaxed := Relaxed(c.State) && !c.SkipsSyncs && !(c.skipsBinlogSync() && c.Variables[redoSync] == "1")
 	return when(c.Managed && (c.Relaxed.ID != "" && !c.Relaxed.Own() || relaxed), f)

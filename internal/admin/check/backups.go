@@ -126,7 +126,11 @@ func drifted(d backups.Drifted, source string) health.Finding {
 	default:
 		f.Next += " with `kingbus server rejoin " + input.Shell(name) + " --rebuild --force-copy`"
 	}
-	f.Next += ". Then " + again + " and `kingbus backup test` compare it with the source. If the difference is " +
+	f.Next += ". Then " + again + " and `kingbus backup test` compare it with the source"
+	if d.Managed != "" {
+		f.Next += ". So does `" + health.CompareCommand(name) + "`, which also shows the rows"
+	}
+	f.Next += ". If the difference is " +
 		"intended, or if that server is gone or has a new " + identity + ", run " + accept + " instead"
 	return f
 }

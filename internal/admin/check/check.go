@@ -41,6 +41,8 @@ type Report struct {
 	Undo *Undo `json:"undo,omitempty"`
 	// FailoverTime counts for none of the other fields either. It is missing unless kingbus manages the source.
 	FailoverTime *verdict.Estimate `json:"failover_time,omitempty"`
+	// Compared has the replicas that `kingbus server compare` has compared with the source.
+	Compared []LastCompared `json:"compared,omitempty"`
 }
 
 // Result is the answer for one goal.
@@ -113,7 +115,7 @@ func (r Report) Only(wanted []health.Goal) Report {
 	}
 	out := Report{Answer: Yes, Obstacles: about(wanted, r.Obstacles), Warnings: about(wanted, r.Warnings)}
 	if slices.Contains(wanted, health.Failover) {
-		out.FailoverTime, out.Remarks = r.FailoverTime, r.Remarks
+		out.FailoverTime, out.Remarks, out.Compared = r.FailoverTime, r.Remarks, r.Compared
 	}
 	for _, result := range r.Goals {
 		if !slices.Contains(wanted, result.Goal) {

@@ -92,6 +92,7 @@ func OfCluster(c Cluster) Report {
 		f.grants(c.Servers)
 		f.warn(c.Stopped...)
 	})
+	compared := f.compared(c.Servers)
 	f.machines(c)
 	f.mergeVoters()
 	f.agree(c.Summary)
@@ -105,7 +106,7 @@ func OfCluster(c Cluster) Report {
 		health.Recovery: recoveryMeaning(c) + accepted(health.ClaimRecovery),
 		health.CDC:      cdcMeaning(c.Reads) + accepted(health.ClaimCDC),
 	}).withUndo(c.Servers, accepted(health.ClaimCDC))
-	r.FailoverTime = c.Summary.Failover.Estimate
+	r.FailoverTime, r.Compared = c.Summary.Failover.Estimate, compared
 	if !c.CDCAccount && !c.TableReaders && len(c.Slots) == 0 {
 		return r.WithUnused(health.CDC)
 	}

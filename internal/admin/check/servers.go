@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/instance"
@@ -38,6 +39,9 @@ type Servers struct {
 	EncryptedTables bool
 	// Partial has a finding for each mark of a partial replica, also if its server is down or not managed.
 	Partial health.Findings
+	// Compared has the last comparisons. Differing has the findings about them, also of servers that are down.
+	Compared  []roster.Compared
+	Differing health.Findings
 	// Machines has the machine of each node, by its name.
 	Machines map[string]Machine
 }

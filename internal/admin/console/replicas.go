@@ -45,6 +45,11 @@ func (t topology) serverBox(l fleet.Listed, session *api.Reader) box {
 	if l.Priority != "" {
 		b.Facts = append(b.Facts, "Failover priority: "+l.Priority.String())
 	}
+	if l.Compared != nil {
+		b.Facts = append(b.Facts, "Rows last compared: "+l.Compared.Text())
+	} else {
+		b.Facts = append(b.Facts, "Rows never compared with the source")
+	}
 	if l.Error != "" { // a session that it has left behind says nothing
 		b.State, b.Level = l.Failure(), bad
 		return b

@@ -270,6 +270,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	f.Backlog, f.Detection = m.surveys.knownBacklog(st.Epoch), closedAfter
 	m.addStall(&f, now, values)
 	f.CrashedRelaxed, f.Relaxed = now.RelaxedServers(source.Name, f.Linked)
+	f.Differing, f.DifferingSpares = now.DifferingServers(source, f.Candidate)
 	f.SkipsBinlogSync, f.Short = now.Relaxed(source.UUID).Own, seen.Short && !f.Linked
 	f.Emergency = now.Source.Emergency
 	f.Unguarded = now.Unguarded(source)

@@ -61,7 +61,9 @@ func shutsOut(l Listed, unseen []string) bool {
 
 // onlyShutsOut reports whether logins are the only obstacle to a switchover, and concern an account that may be in use.
 func onlyShutsOut(l Listed, source instance.State) bool {
-	other := func(f health.Finding) bool { return f.ID != health.NoAccount && f.ID != health.LockedOut }
+	other := func(f health.Finding) bool {
+		return f.ID != health.NoAccount && f.ID != health.LockedOut && f.ID != health.RowsDiffer
+	}
 	return !l.Source && !l.stopping && shutsOut(l, unseenOf(l, source)) &&
 		!slices.ContainsFunc(l.Findings.With(health.BlocksSwitchover|health.BlocksFailover), other)
 }

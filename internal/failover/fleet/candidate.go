@@ -74,8 +74,8 @@ func (r Reader) best(replicas []Listed, unfit health.Effect) (string, error) {
 
 // fittest returns the replicas that a failover considers. A finding with an effect in unfit rules one out. failed has
 // the time of the last failed switch to each server. It prefers servers without one within roster.FailoverWindow,
-// and then the one for which it was longest ago. Then come the imported rows, the findings about the data,
-// and the locks. A server that has crashed with relaxed syncs comes after all others.
+// and then the one for which it was longest ago. Then come different rows, the imported rows, the other findings
+// about the data, and the locks. A server that has crashed with relaxed syncs comes after all others.
 func (r Reader) fittest(replicas []Listed, unfit health.Effect, failed map[string]time.Time) ([]Listed, error) {
 	var fit []Listed
 	var obstacles []error
@@ -106,9 +106,12 @@ func (r Reader) fittest(replicas []Listed, unfit health.Effect, failed map[strin
 		if time.Since(failed[l.Name]) < roster.FailoverWindow {
 			last = uint64(failed[l.Name].UnixNano())
 		}
-		var crashed, avoided, locked uint64
+		var crashed, differs, avoided, locked uint64
 		if l.Findings.Contains(health.CrashedRelaxed) {
 			crashed = 1
+		}
+		if l.Findings.Contains(health.RowsDiffer) {
+			differs = 1
 		}
 		for _, f := range l.Findings.With(health.Avoid) {
 			if f.ID != health.ApplierBlocked {
@@ -119,7 +122,7 @@ func (r Reader) fittest(replicas []Listed, unfit health.Effect, failed map[strin
 			locked = 1
 		}
 		return []uint64{
-			crashed, last, l.state.Lacks(now.Imported).Count(),
+			crashed, last, differs, l.state.Lacks(now.Imported).Count(),
 			uint64(len(l.Findings.With(health.Unfit))), avoided, locked,
 		}
 	}

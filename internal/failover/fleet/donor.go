@@ -46,6 +46,9 @@ func (r Reader) Donor(ctx context.Context, to Listed, servers []mysqlctl.Server)
 	}
 	rank := func(l Listed) int {
 		doubts := 2 * len(l.Findings.With(health.Doubt|health.Avoid))
+		if l.Source && doubts == 0 && l.Findings.Contains(health.RowsDiffer) {
+			return -1 // it differs from the recipient, and only its own copy ends that
+		}
 		if l.Source {
 			doubts++
 		}

@@ -142,6 +142,7 @@ func (r Reader) judge(ctx context.Context, l *Listed, from origin) {
 	l.Findings = health.Judge(r.replicaCase(ctx, l, from))
 	if err := refusal(l, from, roster.Switch{}); err != nil {
 		l.Obstacle = err.Error()
+		l.onlyDiffers = refusal(l, from, roster.Switch{Despite: []string{health.RowsDiffer}}) == nil
 		l.OnlyFailover = !l.stopping && len(l.Findings.With(health.Unfit)) == 0 &&
 			len(from.Findings.With(health.BlocksSwitchover)) == 0
 	}

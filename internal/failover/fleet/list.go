@@ -39,6 +39,8 @@ type Listed struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Upgrade are the settings, accounts and plugins of the server that a newer MySQL does not support.
 	Upgrade []string `json:"upgrade,omitempty"`
+	// Compared is the last comparison of its rows with those of the source. It is missing if there was none.
+	Compared *roster.Comparison `json:"compared,omitempty"`
 	// Stale is why a server that replicates should get no reads, or "". Only Roles sets it.
 	Stale string `json:"-"`
 	// Unfenced means that a switch could not make the server read-only, and that kingbus has not done so since.
@@ -57,6 +59,8 @@ type Listed struct {
 	scan uint64
 	// stopping is the result of Fleet.Stopping.
 	stopping bool
+	// onlyDiffers means that Obstacle has only health.RowsDiffer, which a handover overrules.
+	onlyDiffers bool
 	// late means that its binlog begins after the end of the stream. Only markLate sets it.
 	late bool
 }
@@ -184,7 +188,7 @@ func (r Reader) lookAll(ctx context.Context, ofSource, ofOthers instance.Part) (
 // Look reads some parts of a server. It does not judge them.
 func (r Reader) Look(ctx context.Context, s mysqlctl.Server, parts instance.Part) Listed {
 	l := Listed{Server: s, login: s, Unfenced: r.fleet.Now().Of(s.Name).Unfenced}
-	l.Password = ""
+	l.Password, l.Compared = "", r.fleet.Now().LastComparison(s)
 	if l.state, l.err = r.Read(ctx, s, parts); l.err == nil {
 		l.seen.Crash, l.err = r.CrashOf(ctx, s)
 	}

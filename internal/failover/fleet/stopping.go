@@ -63,7 +63,11 @@ func (f *Fleet) Successor(ctx context.Context, from mysqlctl.Server) (string, er
 	r.judgeAll(ctx, list)
 	replicas := slices.DeleteFunc(slices.Clone(list), func(l Listed) bool { return l.Name == from.Name })
 	for i, l := range replicas {
-		if l.Obstacle != "" {
+		if l.onlyDiffers { // it stays the last choice
+			for k := range l.Findings {
+				l.Findings[k].Effects &^= health.BlocksSwitchover
+			}
+		} else if l.Obstacle != "" {
 			replicas[i].err = fmt.Errorf("%s: %s", l.Name, l.Obstacle)
 		}
 	}

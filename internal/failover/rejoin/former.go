@@ -91,7 +91,8 @@ func untouched(f roster.Former, s mysqlctl.Server, st instance.State, stored gti
 		return &leftError{"it has lost transactions since it was the source", true}
 	case f.Vanished && !mysqlctl.Durable(st), f.Doubt != "" && st.Variables["innodb_flush_log_at_trx_commit"] == "0":
 		return &leftError{"its data may not match its GTIDs after a crash, because sync_binlog or " +
-			"innodb_flush_log_at_trx_commit is not 1. Compare its tables with the source's, or load a new copy", true}
+			"innodb_flush_log_at_trx_commit is not 1. Rejoin it, and check its tables with `" +
+			health.CompareCommand(s.Name) + "`, or load a new copy", true}
 	}
 	return unchangedSince(f, st.Errant(stored))
 }

@@ -3,10 +3,12 @@ package roster
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"slices"
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
 	"kingbus/internal/raftlog/meta"
 )
@@ -68,19 +70,37 @@ func (r *Roster) nameOf(uuid string) string {
 // Differing returns the reasons for health.RowsDiffer at a server. source is the UUID of the present source. The
 // other server of a difference has that finding only as the replica of the first one.
 func (r *Roster) Differing(uuid, source string) (all []health.Difference) {
-	for _, d := range r.Differences(uuid) {
+	for _, d := range differing.all(r) {
+		if !d.Involves(uuid) || d.UUID != uuid && d.UUID != source {
+			continue
+		}
 		x := health.Difference{ID: d.ID, Other: d.Other, With: d.With, Tables: d.Tables, More: d.More}
 		if d.UUID != uuid {
-			x.Other = d.UUID
+			x.Other, x.With = d.UUID, "the source"
 		}
 		if name := r.nameOf(x.Other); name != "" {
 			x.With, x.Managed = name, true
 		}
-		if d.UUID == uuid || d.UUID == source {
-			all = append(all, x)
-		}
+		all = append(all, x)
 	}
 	return all
+}
+
+// DifferingServers returns Differing and DifferingSpares of verdict.Facts. candidate is "" if it is unknown.
+func (r *Roster) DifferingServers(source mysqlctl.Server, candidate string) (used, spares []string) {
+	if r.Switching() && r.last.To != "" {
+		candidate = r.last.To
+	}
+	for _, s := range r.servers {
+		switch {
+		case len(r.Differing(s.UUID, source.UUID)) == 0:
+		case s.Name == source.Name, s.Name == candidate, candidate == "" && s.Priority != mysqlctl.Never:
+			used = append(used, s.Name)
+		case s.Priority != mysqlctl.Never:
+			spares = append(spares, s.Name)
+		}
+	}
+	return used, spares
 }
 
 // SwapDifference replaces a difference, or removes it if with is zero. It returns ErrChanged if a third one is stored.
@@ -100,6 +120,24 @@ type Comparison struct {
 	Counts
 	// LastFull is the end of the last full comparison, whatever its result. It is missing if there was none.
 	LastFull time.Time `json:"last_full,omitzero"`
+}
+
+// Text describes the comparison.
+func (c Comparison) Text() string {
+	result := fmt.Sprintf("%d equal, %d different, %d unverified", c.Equal, c.Different, c.Unverified)
+	scope := "all tables"
+	if !c.Full {
+		scope = "only some tables"
+	}
+	return fmt.Sprintf("%s UTC with %s, %s: %s", c.Ended.UTC().Format(time.DateTime), c.With, scope, result)
+}
+
+// LastComparison returns that of a managed server, or nil if it was never compared as a replica.
+func (r *Roster) LastComparison(s mysqlctl.Server) *Comparison {
+	if last := r.Of(s.Name).compared; last.UUID != "" && last.UUID == s.UUID {
+		return &last
+	}
+	return nil
 }
 
 // Counts has the number of tables with each result.
@@ -127,12 +165,8 @@ type Compared struct {
 // Comparisons returns an element for each managed server.
 func (s *Store) Comparisons() []Compared {
 	now, all := s.Now(), []Compared{}
-	for _, server := range now.servers {
-		c := Compared{Server: server.Name, UUID: server.UUID, Differences: now.Differences(server.UUID)}
-		if last := now.Of(server.Name).compared; last.UUID == server.UUID {
-			c.Last = &last
-		}
-		all = append(all, c)
+	for _, x := range now.servers {
+		all = append(all, Compared{x.Name, x.UUID, now.LastComparison(x), now.Differences(x.UUID)})
 	}
 	return all
 }

@@ -33,7 +33,7 @@ func TestReasons(t *testing.T) {
 		checkReason(t, hidden, Hidden{UUID: someUUID, GTID: "a"},
 			Hidden{someUUID, "a", "f", 4}, `[{`+about+`,"gtid":"a","file":"f","pos":4}]`),
 	}
-	tested = append(tested, differing.key) // its records are about pairs: see TestDifferences
+	tested = append(tested, differing.key) // its records are about pairs: see TestDifferences in admin
 	if len(tested) != len(reasons) {
 		t.Errorf("of %d reasons, only %v are tested", len(reasons), tested)
 	}

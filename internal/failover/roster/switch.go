@@ -51,7 +51,8 @@ type Switch struct {
 	Automatic bool `json:"automatic,omitempty"`
 	// Force allows a failover although the old source answers.
 	Force bool `json:"force,omitempty"`
-	// Despite has the codes of the refusals that the operator has overruled for a failover.
+	// Despite has the codes of the refusals that the operator has overruled for a failover. A handover
+	// overrules rows_differ.
 	Despite []string `json:"despite,omitempty"`
 	// Promoted reports that another tool has already promoted the new server. kingbus then only
 	// follows it.

@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/routing"
+	"kingbus/internal/health"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 )
@@ -146,8 +147,12 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare fu
 	if err != nil {
 		return err
 	}
+	want := roster.Switch{To: to, Seconds: handoverSeconds}
+	if next, err := m.fleet.Store.Server(to); err == nil && len(m.fleet.Differing(next)) > 0 {
+		want.Despite = []string{health.RowsDiffer} // otherwise, a failover would promote it after an outage
+	}
 	err = acrossElection(ctx, func(ctx context.Context) error {
-		_, err := m.fleet.Store.While(allowed).Begin(ctx, roster.Switch{To: to, Seconds: handoverSeconds}, time.Now())
+		_, err := m.fleet.Store.While(allowed).Begin(ctx, want, time.Now())
 		return err
 	})
 	if err := cmp.Or(m.settle(ctx, s), err); err != nil { // it may have begun despite an error

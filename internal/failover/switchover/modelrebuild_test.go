@@ -112,7 +112,7 @@ func (m *machine) runCopy(sql string) (done bool, columns []string, rows [][]str
 		return when(false, "", "")
 	case has("XA RECOVER"):
 		return when(m.prepared, "1", "1", "0", "0x61")
-	case has("AS stopping"):
+	case has("AS stopping"), has(" AS erased "):
 		return when(false, "")
 	case has("AS logins"):
 		return true, []string{"logins"}, [][]string{{"0"}}

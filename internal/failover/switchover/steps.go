@@ -290,6 +290,9 @@ func (r *Runner) attachOld(ctx context.Context, sw *roster.Switch, old, source m
 	if crash := r.fleet.Now().Relaxed(source.UUID).Crash; crash.ID != "" {
 		others = fmt.Errorf("%s: %s: see `kingbus check`", source.Name, crash.Finding(source.Name, source.Maria()).Text)
 	}
+	if found := r.fleet.Differing(source); len(found) > 0 {
+		others = errors.Join(others, fmt.Errorf("%s: %s: see `kingbus check`", source.Name, found[0].Text()))
+	}
 	if r.upgrades.id == sw.ID {
 		others = errors.Join(others, r.upgrades.warning)
 	}

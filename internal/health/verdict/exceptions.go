@@ -40,6 +40,8 @@ const (
 	ExceptAccepted ExceptionID = "accepted_finding"
 	// ExceptUnverifiedCopy: the server that would take over may be an incomplete copy.
 	ExceptUnverifiedCopy ExceptionID = "unverified_copy"
+	// ExceptRowsDiffer: a failover takes a server with different rows if the better one fails, too.
+	ExceptRowsDiffer ExceptionID = "rows_differ"
 )
 
 // Exceptions is a list of exceptions.
@@ -111,6 +113,8 @@ func exceptionsOf(f Facts) (list Exceptions) {
 	add(accepted != "", ExceptAccepted, all, accepted)
 	add(len(f.Relaxed) > 0, ExceptAccepted, all, "except as accepted with "+health.RelaxedFailover+": rows that "+
 		strings.Join(f.Relaxed, " or ")+" loses in a crash")
+	add(len(f.DifferingSpares) > 0, ExceptRowsDiffer, all, "except if a failover has to promote "+
+		strings.Join(f.DifferingSpares, " or ")+", whose rows have differed in a comparison")
 	for _, found := range f.Findings {
 		add(found.ID == health.UnverifiedCopy && found.Server == f.Candidate, ExceptUnverifiedCopy, all,
 			"except rows that the unverified rebuild of "+found.Server+" may have left out")

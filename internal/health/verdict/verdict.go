@@ -97,6 +97,9 @@ type Facts struct {
 	// CrashedRelaxed has the servers with that finding among the source and those that a failover may promote.
 	// Relaxed has the other replicas that it may promote even after such a crash.
 	CrashedRelaxed, Relaxed []string
+	// Differing has the source and the candidate if they have health.RowsDiffer. DifferingSpares has the other
+	// servers with that finding that a failover may promote.
+	Differing, DifferingSpares []string
 	// WantsSkipping means that kingbus_source_syncs is innodb. SkipsBinlogSync means that the source has the record of
 	// that state. NoSkipping is why the leader does not allow it, or "".
 	WantsSkipping, SkipsBinlogSync bool
@@ -262,6 +265,10 @@ func MayLackRows(servers ...string) string {
 
 func lossOf(f Facts) Loss {
 	possible := func(reasons ...string) Loss {
+		if len(f.Differing) > 0 {
+			reasons = append([]string{"a comparison has found different rows at " + strings.Join(f.Differing, " and ") +
+				": see " + health.RowsDiffer + " in `kingbus check`"}, reasons...)
+		}
 		if len(f.CrashedRelaxed) > 0 { // no other reason may hide a loss that can have happened already
 			reasons = append([]string{MayLackRows(f.CrashedRelaxed...)}, reasons...)
 		}
@@ -287,7 +294,7 @@ func lossOf(f Facts) Loss {
 			"the source has imported rows without a binlog, and these servers are not known to have them: " +
 				f.Unimported + ". Load the same dump on them",
 		)
-	case len(f.CrashedRelaxed) > 0:
+	case len(f.CrashedRelaxed) > 0, len(f.Differing) > 0:
 		return possible()
 	case len(f.Relaxed) > 0 && (!f.Linked || f.Stalled || f.Switching || f.Ending != EndUnknown):
 		// The same fault may have hit them, and only the failover itself finds that out.

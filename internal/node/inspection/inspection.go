@@ -51,7 +51,10 @@ type Inspector struct {
 
 // Inspect implements admin.Config.Inspect.
 func (in *Inspector) Inspect(ctx context.Context) (servers check.Servers, err error) {
-	defer func() { servers.Partial = in.Fleet.Store.Now().PartialFindings() }()
+	defer func() {
+		servers.Partial = in.Fleet.Store.Now().PartialFindings()
+		servers.Compared, servers.Differing = in.Fleet.Store.Comparisons(), in.Fleet.DifferenceFindings()
+	}()
 	f := in.Following.Load()
 	if f.Source.Addr() == "" {
 		return servers, nil

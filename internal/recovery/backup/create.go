@@ -173,7 +173,9 @@ func (c *creation) read(ctx context.Context) (err error) {
 			err = a.checkWhole(ctx, c.uuid)
 		}
 		if err == nil && c.uuid != "" {
-			err = c.judgeRelaxed(ctx, a, &donor{state: instance.State{UUID: c.uuid}}, a.status())
+			d := &donor{state: instance.State{UUID: c.uuid}}
+			err = cmp.Or(c.judgeRelaxed(ctx, a, d, a.status()), a.markDiffering(ctx, d))
+			c.manifest.Doubt = cmp.Or(c.manifest.Doubt, d.differs)
 		}
 		return err
 	})

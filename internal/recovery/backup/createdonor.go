@@ -36,6 +36,8 @@ type donor struct {
 	started int64     // the mysqlctl.Conn.StartTime
 	// followed is the source that the archive names.
 	followed stream.Source
+	// differs describes its finding rows_differ, or is "".
+	differs string
 	// outranked means that only another machine can copy a better donor.
 	outranked bool
 }
@@ -48,6 +50,13 @@ const (
 )
 
 func (d *donor) rank() int {
+	if d.differs != "" { // it comes after all others
+		return staleServer + 1 + d.freshness()
+	}
+	return d.freshness()
+}
+
+func (d *donor) freshness() int {
 	switch st := d.state; {
 	case st.Replicating && st.Channel.Lag()+st.Channel.Delay() < backups.MaxLag:
 		return currentReplica
@@ -64,7 +73,7 @@ var errElsewhere = errors.New("mariadb-backup reads the server's files, so run t
 func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 	var all, fit []*donor
 	var refusals noDonor
-	elsewhere := staleServer // the best rank on other machines
+	var elsewhere []*donor // on other machines
 	for _, s := range c.From {
 		c.Progress("checking "+s.Name, "", 0, 0)
 		d := &donor{Server: s}
@@ -74,7 +83,7 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 			continue
 		}
 		if errors.Is(err, errElsewhere) {
-			elsewhere = min(elsewhere, d.rank())
+			elsewhere = append(elsewhere, d)
 		}
 		if wire.LoginDenied(err) {
 			err = fmt.Errorf("%w. `kingbus server prepare --backup-password-file FILE` creates the account", err)
@@ -84,6 +93,11 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 			continue
 		}
 		fit = append(fit, d)
+	}
+	if rivals := slices.Concat(fit, elsewhere); len(fit) > 0 && len(rivals) > 1 {
+		if err := c.awaitArchive(ctx, func(a *Archive) error { return a.markDiffering(ctx, rivals...) }); err != nil {
+			return nil, err
+		}
 	}
 	slices.SortStableFunc(fit, func(a, b *donor) int { return cmp.Compare(a.rank(), b.rank()) })
 	for _, d := range fit {
@@ -96,7 +110,12 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 				c.Warn("not copied: " + err.Error())
 			}
 		}
-		if d.rank() == staleServer && d.state.Channel != nil {
+		for _, other := range fit {
+			if other.differs != "" && d.differs == "" {
+				c.Warn("not copied: " + other.Name + ": " + other.differs)
+			}
+		}
+		if d.freshness() == staleServer && d.state.Channel != nil {
 			c.Warn(d.Name + " does not replicate, or is far behind, so the backup has old data")
 		}
 		c.compareTables(ctx, d, all)
@@ -105,7 +124,7 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		if warning != "" {
 			c.Warn(warning)
 		}
-		d.outranked = elsewhere < d.rank()
+		d.outranked = slices.ContainsFunc(elsewhere, func(other *donor) bool { return other.rank() < d.rank() })
 		return d, nil
 	}
 	return nil, refusals

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"kingbus/internal/base/formats"
@@ -29,5 +30,24 @@ func TestDistrustedDonor(t *testing.T) {
 		{"server-id-9", "0-3-9,0-1-73", "such as 0-9-74"},
 	} {
 		wantError(t, a.trusts(t.Context(), instance.State{UUID: tc.uuid, Executed: setOf(t, tc.has)}, now), tc.want)
+	}
+}
+
+// TestDifferingDonor: a server whose rows have differed comes last. If it is the source, so does the other one.
+func TestDifferingDonor(t *testing.T) {
+	const record = `[{"id":"a","uuid":"replica","other":"former","with":"db1","tables":["d.t"]}]`
+	state := archive.State{Settings: map[string]json.RawMessage{formats.DifferencesKey: []byte(record)}}
+	for _, tc := range []struct{ uuid, source, want string }{
+		{"replica", "former", "differ from those of db1 in d.t"},
+		{"replica", "replica", "differ from those of db1 in d.t"},
+		{"former", "replica", "differ from those of the source in d.t"},
+		{"former", "former", ""},
+		{"third", "replica", ""},
+		{"", "former", ""},
+	} {
+		d := donor{differs: differenceOf(state, stream.Source{UUID: tc.source}, tc.uuid)}
+		if last := d.rank() > staleServer; last != (tc.want != "") || !strings.HasSuffix(d.differs, tc.want) {
+			t.Errorf("%+v: rank %d, %q", tc, d.rank(), d.differs)
+		}
 	}
 }

@@ -27,7 +27,8 @@ func (r *receiver) correctList(h *binlog.Header, ev []byte) {
 	if b := binlog.AppendGTIDList(nil, *h, right, false, r.sum()); !slices.Equal(right, list) && len(b) == len(ev) {
 		copy(ev, b)
 		r.s.p.here().Warn("the source lists an old GTID as its last one, as after a crash; kingbus stores the last "+
-			"one that it has. Without sync_binlog=1, the source may have lost transactions: compare it with a replica",
+			"one that it has. Without sync_binlog=1, the source may have lost transactions: "+
+			"`kingbus server compare` compares it with a managed replica",
 			"listed", listed.Position(), "stored", gtid.FromBinlogState(right).Position())
 	}
 }

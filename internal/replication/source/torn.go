@@ -68,7 +68,8 @@ func (s *session) skipTorn(ctx context.Context, f *facts, here standing, p plan)
 	}
 	return plan{at: next, ask: next.Pos, lost: fmt.Sprintf("the source's binlog is unreadable after %s, as after a "+
 		"crash; kingbus has all GTIDs that the source lists before %s, and continues there. Compare the tables with "+
-		"a replica if they are not InnoDB, or if the machine has crashed without sync_binlog=1", p.at, name)}, nil
+		"a replica if they are not InnoDB, or if the machine has crashed without sync_binlog=1: "+
+		"`kingbus server compare` does that for managed servers", p.at, name)}, nil
 }
 
 // emptyUpTo reports whether the server lists no transaction between the tear and the beginning of the next file.

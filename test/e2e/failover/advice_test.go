@@ -20,6 +20,7 @@ type advised struct {
 	unprepared
 	checked         checked
 	source, replica *mysqltest.Instance
+	backupPassword  string // a file
 }
 
 func startAdvised(t *testing.T) *advised {
@@ -33,8 +34,9 @@ func startAdvised(t *testing.T) *advised {
 		x.replica,
 	)
 	x.checked = checked{t: t, node: &rig.Node{Process: x.node}}
+	x.backupPassword = rig.PasswordFile(t, rig.Dir(t))
 	defer rig.Supervise(t, x.replica)()
-	x.succeeds(named(x.source), named(x.replica), "--yes")
+	x.succeeds(named(x.source), named(x.replica), "--yes", "--backup-password-file", x.backupPassword)
 	rig.Execute(t, x.source, "CREATE DATABASE d; CREATE TABLE d.t (id SERIAL); INSERT INTO d.t VALUES ()")
 	x.awaitHealthy()
 	return x
@@ -44,6 +46,9 @@ func startAdvised(t *testing.T) *advised {
 func (x *advised) kingbus(args ...string) (string, error) {
 	if slices.Contains(args, "prepare") {
 		args = slices.Concat(args, x.flags, []string{"--yes"})
+	}
+	if slices.Contains(args, "compare") {
+		args = append(slices.Clone(args), "--password-file", x.backupPassword)
 	}
 	out, err := x.node.Run(args...)
 	x.Logf("kingbus %s\n%s", strings.Join(args, " "), out)
@@ -86,10 +91,12 @@ func TestAdvice(t *testing.T) {
 	x := startAdvised(t)
 	x.otherMetadata()
 	x.crashWithMyISAM(false)
+	x.differentRows(false)
 	x.returnEmpty(false)
 	x.loadForeignDump()
 	if need.More(t, false, true) {
 		x.crashWithMyISAM(true)
+		x.differentRows(true)
 		x.returnEmpty(true)
 	}
 }
@@ -121,9 +128,8 @@ func (x *advised) crashWithMyISAM(differs bool) {
 	advice := x.checked.adviceFor(health.CrashedTables)
 	advice.First().Follow(x.kingbus, nil)
 	rig.AwaitCaughtUp(x.T, x.replica, x.source)
-	checksum := advice.Choose("CHECKSUM")
-	if a, b := checksum.Follow(nil, x.source), checksum.Follow(nil, x.replica); (a != b) != differs {
-		x.Fatalf("the checksums are %s and %s", a, b)
+	if _, err := advice.Choose("compare "+x.replica.Name+" --table d.order").Try(x.kingbus, nil); (err != nil) != differs {
+		x.Fatalf("the comparison: %v", err)
 	}
 	if differs {
 		defer rig.Supervise(x.T, x.replica)()
@@ -137,6 +143,40 @@ func (x *advised) crashWithMyISAM(differs bool) {
 		x.Error("the table still has a finding")
 	}
 	rig.Execute(x.T, x.source, "DROP TABLE d.order")
+}
+
+// differentRows gives the replica a row without the binlog. With promoted, it then replaces the source, whose copy of
+// it ends the finding. Otherwise, it gets a copy of the source.
+func (x *advised) differentRows(promoted bool) {
+	differing := x.replica.Name
+	rig.Execute(x.T, x.replica, "SET sql_log_bin = 0; SET GLOBAL super_read_only = OFF; INSERT INTO d.t VALUES (999); "+
+		"SET GLOBAL super_read_only = ON")
+	out, _ := x.kingbus("server", "compare", differing) // it exits with 4
+	rig.Wants(x.T, out, differing+" has the finding rows_differ")
+	refusal, _ := x.kingbus("source", "switch", differing)
+	rig.Wants(x.T, refusal, "its rows differ from those of "+x.source.Name+" in d.t")
+	x.node.Await("the end of the promise", func(s api.Status) bool { return s.Verdict.Loss.Code == verdict.LossPossible })
+	report, _ := x.kingbus("check") // it has obstacles
+	rig.Wants(x.T, report, "last compared", "1 different")
+	advice := rig.ReadAdvice(x.T, refusal)
+	if promoted {
+		x.source.Kill()
+		rig.Wants(x.T, nextStep(x.node, "source failover").First().Follow(x.kingbus, nil), "its rows differ")
+		x.source, x.replica = x.replica, x.source
+		rig.Restart(x.T, x.replica)
+		x.checked.node.Insist("server", "rejoin", x.replica.Name)
+		advice = x.checked.adviceFor(health.RowsDiffer)
+	}
+	out, _ = advice.Choose("compare "+x.replica.Name).Try(x.kingbus, nil)
+	rig.Wants(x.T, out, "999")
+	stop := rig.Supervise(x.T, x.replica)
+	advice.Choose("rejoin "+x.replica.Name+" --rebuild").Follow(x.kingbus, nil)
+	stop()
+	x.awaitHealthy()
+	if report, _ = x.kingbus("check"); strings.Contains(report, health.RowsDiffer) {
+		x.Error("the finding outlasts the rebuild")
+	}
+	advice.Choose("compare").Follow(x.kingbus, nil)
 }
 
 // returnEmpty replaces the source by an empty server. With withAccount, the operator first repairs the login.

@@ -234,8 +234,9 @@ func testVerdict(t backup.Tested) error {
 			"table that is meant to differ", cli.Printable(t.Drifted)))
 	case len(t.Differences) > 0:
 		return cli.WithCode(cli.ExitDamage, errors.New("the test has failed: tables differ. They were changed "+
-			"without the binlog, as with sql_log_bin = 0, or the backed-up servers differ. Compare these tables on "+
-			"the servers, and make a new backup. --ignore-table leaves out a table that is meant to differ"))
+			"without the binlog, as with sql_log_bin = 0, or the backed-up servers differ. Compare the servers "+
+			"with `kingbus server compare`, and make a new backup. "+
+			"--ignore-table leaves out a table that is meant to differ"))
 	}
 	return cli.WithCode(cli.ExitDamage, fmt.Errorf("the test has failed: %s: %s. Make a new backup, and test it",
 		t.Failure,

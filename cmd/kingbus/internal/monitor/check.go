@@ -265,6 +265,9 @@ func writeCheck(out io.Writer, r check.Report) error {
 	if r.FailoverTime != nil {
 		fmt.Fprintf(w, "failover time\t%s\n", cli.Printable(r.FailoverTime.Text))
 	}
+	for _, c := range r.Compared {
+		fmt.Fprintf(w, "last compared\t%s\t%s\n", cli.Printable(c.Server), cli.Printable(c.Text))
+	}
 	if err := w.Flush(); err != nil {
 		return err
 	}
