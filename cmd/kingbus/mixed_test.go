@@ -34,7 +34,7 @@ func harmless() map[string][]string {
 			"archive key", "completion", "config check", "config docs", "help", "inspect", "man", "node secret",
 			"recover", "version", "backup", "archive probe",
 		},
-		"sends only the requests of other commands": {"server prepare", "server leave", "switchover", "failover"},
+		"sends only the requests of other commands": {"server prepare", "server install", "server leave", "switchover", "failover"},
 		"changes only the memory of one node":       {"console", "replica kill"},
 		"is refused while there is a majority":      {"source emergency"},
 		"runs a node, which TestUpgrade covers":     {"serve"},

@@ -22,6 +22,7 @@ import (
 	"kingbus/cmd/kingbus/internal/operate"
 	"kingbus/cmd/kingbus/internal/repair"
 	"kingbus/cmd/kingbus/internal/setup"
+	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/prepare"
 	"kingbus/internal/mysql/sysvar"
 	"kingbus/internal/recovery/backup"
@@ -55,6 +56,7 @@ func ownJSON() map[string]any {
 		"restore replay":         binlogs.Restored{},
 		"restore table":          binlogs.RestoredTables{},
 		"server compare":         operate.Compared{},
+		"server install":         install.Result{},
 		"server options":         sysvar.Options{},
 		"server prepare":         prepare.Plan{}, // also leave and rotate-password
 		"server rejoin":          operate.Rejoined{},

@@ -49,6 +49,9 @@ func (m Machine) beside(name string) string {
 // Keys returns the directory with the node's certificates and secrets.
 func (m Machine) Keys() string { return m.beside("keys") }
 
+// Environment returns the file with the variables that systemd gives to the node.
+func (m Machine) Environment() string { return m.beside("environment") }
+
 // progressFile returns the path of the file that exists while init or join has not finished.
 func (m Machine) progressFile() string { return m.beside("unfinished") }
 

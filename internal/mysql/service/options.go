@@ -122,7 +122,10 @@ func (s *Server) Resolve(l optionfile.Line) Option {
 		}
 		prefix, rest, _ := strings.Cut(name, "_")
 		if prefix == "skip" || prefix == "disable" || prefix == "enable" {
-			o.Setting = map[bool]string{true: "ON", false: "OFF"}[(prefix == "enable") != (l.Value == "0")]
+			o.Setting = "ON"
+			if (prefix == "enable") == (l.Value == "0") {
+				o.Setting = "OFF"
+			}
 		} else if prefix != "loose" {
 			break
 		}

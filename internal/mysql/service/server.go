@@ -176,7 +176,8 @@ func (o *Options) Connect(ctx context.Context, given Login, places optionfile.Pl
 		if err == nil {
 			return c, nil
 		}
-		if failed = cmp.Or(failed, err); !wire.LoginDenied(err) && !errors.Is(err, wire.ErrInsecurePassword) {
+		failed = cmp.Or(failed, err)
+		if !wire.LoginDenied(err) && !errors.Is(err, wire.ErrInsecurePassword) {
 			return nil, err
 		}
 	}

@@ -41,7 +41,8 @@ type Command struct {
 func Find(ctx context.Context, unit string) (*Server, error) {
 	names := usualUnits
 	if unit != "" {
-		if names = []string{strings.TrimSuffix(unit, ".service")}; !unitName.MatchString(unit) {
+		names = []string{strings.TrimSuffix(unit, ".service")}
+		if !unitName.MatchString(unit) {
 			return nil, fmt.Errorf("%.80q is not the name of a unit", unit)
 		}
 	}
@@ -93,21 +94,17 @@ func parseUnit(shown, manager string, read func(path string) string) Command {
 		Unit: strings.TrimSuffix(one("Id"), ".service"), User: one("User"), Env: map[string]string{},
 		Running: !slices.Contains([]string{"inactive", "failed"}, one("ActiveState")),
 	}
-	assignments := slices.Concat(strings.Split(manager, "\n"), words(one("Environment")))
+	assignments := strings.ReplaceAll(manager, "=$'", "='") // show-environment quotes as bash does
+	for _, word := range words(one("Environment")) {
+		name, value, _ := strings.Cut(word, "=")
+		assignments += "\n" + machine.Assignment(name, value)
+	}
 	for _, file := range properties["EnvironmentFiles"] {
 		path, _, _ := strings.Cut(file, " (ignore_errors")
-		assignments = append(assignments, strings.Split(textfile.Trim(read(path)), "\n")...)
+		assignments += "\n" + read(path)
 	}
-	for _, assignment := range assignments {
-		if name, value, ok := strings.Cut(assignment, "="); ok && !strings.ContainsAny(name, "#;") {
-			if strings.HasPrefix(value, "$'") { // show-environment quotes as bash does
-				value = value[1:]
-			}
-			if last := len(value) - 1; last > 0 && value[0] == value[last] && (value[0] == '"' || value[0] == '\'') {
-				value = value[1:last]
-			}
-			c.Env[strings.TrimSpace(name)] = value
-		}
+	for _, v := range machine.Variables(assignments) {
+		c.Env[v.Name] = v.Value
 	}
 	_, line, _ := strings.Cut(one("ExecStart"), "argv[]=")
 	line, _, _ = strings.Cut(line, " ; ignore_errors=")

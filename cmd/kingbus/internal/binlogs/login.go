@@ -32,18 +32,6 @@ type login struct {
 	files optionfile.Client
 }
 
-// usualPlaces returns where the mysql client has its option files.
-func usualPlaces(p cli.Process) optionfile.Places {
-	env := map[string]string{}
-	for _, variable := range p.Environ {
-		name, value, _ := strings.Cut(variable, "=")
-		env[name] = value
-	}
-	return optionfile.Places{
-		Root: p.MySQLRoot, Home: env["HOME"], MySQLHome: cmp.Or(env["MARIADB_HOME"], env["MYSQL_HOME"]),
-	}
-}
-
 // find returns a server with a login that has worked.
 func (l *login) find() (s local.Server, err error) {
 	l.files, err = optionfile.Read(l.places)

@@ -64,7 +64,7 @@ type binlogOrigin struct {
 }
 
 func originFlags(cmd *cobra.Command, p cli.Process, userHelp string) *binlogOrigin {
-	o, flags := &binlogOrigin{p: p, cmd: cmd, places: usualPlaces(p)}, cmd.Flags()
+	o, flags := &binlogOrigin{p: p, cmd: cmd, places: cli.UsualPlaces(p)}, cmd.Flags()
 	flags.String("server", "", "without a node: the MySQL or MariaDB server, as `HOST[:PORT]` "+
 		"or the path of its socket")
 	flags.StringVar(&o.server.User, "user", "", userHelp)

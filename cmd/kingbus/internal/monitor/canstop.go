@@ -26,15 +26,15 @@ func canStop(ctx context.Context, p cli.Process, names []string) error {
 				cli.OrNone(strings.Join(known, ", ")))
 		}
 	}
-	if err := checkMajorities(askInstances(ctx, p, names)); err != nil {
+	if err := CheckMajorities(askInstances(ctx, p, names)); err != nil {
 		return cli.WithCode(cli.ExitFailed, err)
 	}
 	_, err = fmt.Fprintln(p.Stdout, "each cluster keeps its majority")
 	return cli.WithCode(cli.ExitFailed, err)
 }
 
-// checkMajorities returns an error for each cluster that may have no majority when all these nodes have stopped.
-func checkMajorities(stopping []LocalInstance) error {
+// CheckMajorities returns an error for each cluster that may have no majority when all these nodes have stopped.
+func CheckMajorities(stopping []LocalInstance) error {
 	var errs []error
 	var clusters []api.Cluster
 	nodes := map[uint64][]string{} // by cluster

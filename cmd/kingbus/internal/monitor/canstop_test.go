@@ -49,7 +49,7 @@ func TestCheckMajorities(t *testing.T) {
 		{append(first("up up up"), local(2, "k2", "up up up")), ""},
 		{append(first("up up up"), LocalInstance{Name: "silent"}), "unknown"},
 	} {
-		err := checkMajorities(tc.stopping)
+		err := CheckMajorities(tc.stopping)
 		if (err == nil) != (tc.want == "") || !strings.Contains(fmt.Sprint(err), tc.want) {
 			t.Errorf("case %d: got %v, want %q", i, err, tc.want)
 		}

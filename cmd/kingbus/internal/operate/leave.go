@@ -13,6 +13,7 @@ import (
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/enroll"
+	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/prepare"
 )
 
@@ -72,7 +73,7 @@ After an error or an interruption, run the command again.`,
 		if err != nil {
 			return nil, "", err
 		}
-		return plan, "The servers work without kingbus. Before you stop the nodes, point applications and load " +
-			"balancers at the source, " + cli.Printable(plan.Source) + ".", nil
+		return plan, install.Leftovers + "\n\nThe servers work without kingbus. Before you stop the nodes, point " +
+			"applications and load balancers at the source, " + cli.Printable(plan.Source) + ".", nil
 	})
 }
