@@ -109,7 +109,7 @@ func (r *run) open(ctx context.Context) (err error) {
 		}
 		hidden := fmt.Sprintf("%s cannot read all tables of the %s", s.state.Account, s.role())
 		if !r.Named {
-			return fmt.Errorf("%s. Run GRANT SELECT ON *.* TO %s at the source, as `kingbus server prepare "+
+			return fmt.Errorf("%s. Run `GRANT SELECT ON *.* TO %s` at the source, as `kingbus server prepare "+
 				"--backup-password-file` does for the backup's account. Or give another --user, or name the tables "+
 				"with --table", hidden, s.state.Account)
 		}
@@ -269,6 +269,8 @@ type table struct {
 	// restless is the key of the first row that has never held still.
 	restless         string
 	walked, finished bool
+	// byStatement means that the binlog has statements for the table, whatever binlog_format says.
+	byStatement bool
 }
 
 // note keeps an error that concerns only this table. It returns the others.
@@ -276,7 +278,7 @@ func (t *table) note(err error) error {
 	if !errors.As(err, new(doubt)) {
 		return err
 	}
-	t.doubt, t.suspects = cmp.Or(t.doubt, err.Error()), nil
+	t.doubt = cmp.Or(t.doubt, err.Error())
 	return nil
 }
 
@@ -285,6 +287,7 @@ const StoppedEarly = "the comparison has stopped"
 
 // conclude sets the verdict. format is that of run.
 func (t *table) conclude(format string) {
+	const noProof = "no difference was found, but that proves nothing "
 	why := t.doubt
 	switch {
 	case why != "":
@@ -303,8 +306,10 @@ func (t *table) conclude(format string) {
 	case why != "":
 		t.Verdict, t.Reason = Unverified, why
 	case format != "":
+		t.Verdict, t.Reason = Unverified, noProof+"with binlog_format="+format+": set it to ROW"
+	case t.byStatement:
 		t.Verdict = Unverified
-		t.Reason = "no difference was found, but that proves nothing with binlog_format=" + format + ": set it to ROW"
+		t.Reason = noProof + "for a table that is versioned by transaction ids, for which MariaDB logs statements"
 	default:
 		t.Verdict = Equal
 	}

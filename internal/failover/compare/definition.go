@@ -124,14 +124,16 @@ func outline(t *schema.Table) (lines []string) {
 // stored returns the columns that are compared. The ids of transactions in a system-versioned table are those of
 // each server.
 func stored(t *schema.Table) []schema.Column {
-	byTransaction := t.Versioned && !hasHistory(t)
 	return slices.DeleteFunc(slices.Clone(t.Columns), func(c schema.Column) bool {
-		return c.Virtual || byTransaction && c.Generated && c.DataType == "bigint"
+		return c.Virtual || c.Generated && c.DataType == "bigint" && byTransaction(t)
 	})
 }
 
 // hasHistory reports whether a table is system-versioned by time. Its old rows are then the same at each server.
 func hasHistory(t *schema.Table) bool { return t.Versioned && slices.ContainsFunc(t.Columns, isPeriod) }
+
+// byTransaction reports whether a table is system-versioned by the ids of transactions.
+func byTransaction(t *schema.Table) bool { return t.Versioned && !hasHistory(t) }
 
 func isPeriod(c schema.Column) bool { return c.Generated && !c.Virtual && c.DataType == "timestamp" }
 

@@ -229,13 +229,13 @@ func shown(c schema.Column) string {
 // show returns the beginning of a value for people. It is valid UTF-8, and has no control characters.
 func show(c schema.Column, value string) string {
 	text, isText := value, utf8.ValidString(value)
-	switch k := kindOf(c); {
-	case k == number, k == float, k == numbered:
-		return literal(schema.Column{DataType: "int"}, value)
-	case k == bytes && charset.Of(c.Charset, c.Collation) != nil:
-		text, isText = charset.Of(c.Charset, c.Collation).Decode([]byte(value))
-	case k != quoted && c.DataType != "json":
-		isText = false
+	switch k, set := kindOf(c), charset.Of(c.Charset, c.Collation); {
+	case k == bytes && set != nil:
+		text, isText = set.Decode([]byte(value))
+	case k == bytes, k == opaque:
+		isText = isText && c.DataType == "json"
+	case k != quoted && numeral.MatchString(value) && len(value) < 2*maxShown:
+		return value
 	}
 	if runes := []rune(text); isText && !slices.ContainsFunc(runes, func(r rune) bool { return !strconv.IsPrint(r) }) {
 		return instance.Literal(string(runes[:min(len(runes), maxShown)])) + ellipsis(len(runes) > maxShown)

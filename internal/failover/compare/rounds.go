@@ -151,7 +151,11 @@ func (r *run) round(ctx context.Context, tables []*table, round int) error {
 	}
 	for i, next := range []func(context.Context) error{r.catchUp, r.fence, checkRoles} {
 		for _, t := range tables {
-			if err := t.note(r.servers[i%2].readSuspects(ctx, t, i)); err != nil {
+			err := r.servers[i%2].readSuspects(ctx, t, i)
+			if err != nil {
+				t.suspects = nil
+			}
+			if err := t.note(err); err != nil {
 				return err
 			}
 		}

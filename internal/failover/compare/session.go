@@ -79,7 +79,7 @@ func openSession(ctx context.Context, c instance.Conn, side int, wait time.Durat
 	}
 	if c.MariaDB() {
 		if _, err = instance.BinlogEnd(ctx, s.plain, s.state.Version); instance.Denied(err) {
-			err = fmt.Errorf("%w. Run GRANT BINLOG MONITOR ON *.* TO %s at the source", err, s.state.Account)
+			err = fmt.Errorf("%w. Run `GRANT BINLOG MONITOR ON *.* TO %s` at the source", err, s.state.Account)
 		}
 	}
 	return s, err

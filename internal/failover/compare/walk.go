@@ -38,6 +38,7 @@ func (r *run) walk(ctx context.Context, t *table) (err error) {
 	if err := t.definitions.mismatch(); err != nil {
 		return err
 	}
+	t.byStatement = byTransaction(t.definitions.tables[source])
 	if t.layout = newLayout(t.Name, t.definitions); t.layout.key == nil {
 		return r.walkKeyless(ctx, t)
 	}

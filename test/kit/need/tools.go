@@ -47,7 +47,7 @@ func Tools() []Tool {
 		{"chromium", "chromium", "the console"},
 		{"age", "age", "a backup without kingbus"},
 		{"zstd", "zstd", "a backup without kingbus"},
-		{"sysbench", "sysbench", "the endurance test"},
+		{"sysbench", "sysbench", "the endurance test, and comparisons under load"},
 		{"systemd-analyze", "systemd", "the system calls that the service may use"},
 		{"strace", "strace", "the files that a scratch server opens"},
 		{"ansible-playbook", "ansible-core", "the check of an inventory"},
