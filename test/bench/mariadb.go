@@ -34,10 +34,10 @@ func (t *trio) startKingbusOnMariaDB(ctx context.Context) error {
 	return t.lead(ctx, 0)
 }
 
-// launchMariaDB starts a source with the tables, and its replicas.
-func (t *trio) launchMariaDB(ctx context.Context) error {
+// launchMariaDB starts a source with the tables, and its replicas. args are options of all servers.
+func (t *trio) launchMariaDB(ctx context.Context, args ...string) error {
 	err := t.launch(ctx, func(int) mysqltest.Options {
-		return mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: slices.Clone(mariaDBProduction)}
+		return mysqltest.Options{Flavour: mysqltest.MariaDB118, Args: slices.Concat(mariaDBProduction, args)}
 	})
 	if err != nil {
 		return err
