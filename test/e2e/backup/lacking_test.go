@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,8 +18,6 @@ import (
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
-
-var manyTables = flag.Int("many-tables", 210, "the number of further tables in TestLackingReplica/MariaDB")
 
 // TestLackingReplica has a replica with all GTIDs that lacks a table, and then one that lacks a filtered row.
 func TestLackingReplica(t *testing.T) {
@@ -117,11 +114,10 @@ func (s *lacking) noFalseAlarm() {
 
 // unloggedImport: each command names what the source has got with sql_log_bin = 0.
 func (s *lacking) unloggedImport(backUp bool) {
-	const tablesAtOnce = 500
-	s.query(s.source, "CREATE DATABASE a_many")
-	for first := 0; first < *manyTables && s.flavour.MariaDB(); first += tablesAtOnce {
+	if s.flavour.MariaDB() { // so that the columns need more than one query
+		s.query(s.source, "CREATE DATABASE a_many")
 		var create strings.Builder
-		for i := first; i < min(first+tablesAtOnce, *manyTables); i++ {
+		for i := range 210 {
 			fmt.Fprintf(&create, "CREATE TABLE a_many.t%d (id INT PRIMARY KEY, a INT, b TEXT) ENGINE = MyISAM;", i)
 		}
 		s.query(s.source, create.String())

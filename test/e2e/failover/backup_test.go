@@ -140,8 +140,25 @@ func (x *nightly) refusesObstacles() {
 	x.refuses("one: it has tablespaces outside", x.from...)
 	x.refuses("two: it has a replication filter", x.from...)
 	rig.Execute(x.T, x.one, "SET sql_log_bin = 0; DROP TABLE d.far")
+	_, _ = x.node.Run("check") // it has obstacles, and marks the replica
+	x.awaitFilterMark(true)
 	rig.Execute(x.T, x.two, "SET GLOBAL replicate_ignore_db = ''; START SLAVE")
+	x.refuses("two: it has had a replication filter", "--from", named(x.two), "--password-file", x.from[len(x.from)-1])
+	x.must("finding", "accept", "removed_filter", "two")
+	x.awaitFilterMark(false)
 	x.write("DELETE FROM d.old; INSERT INTO d.old VALUES (1)")
+}
+
+// awaitFilterMark waits until the newest state in the archive has the mark of a filter, or lacks it.
+func (x *nightly) awaitFilterMark(want bool) {
+	wait.For(x.T, "the state in the archive", func() error {
+		states, _ := filepath.Glob(x.bucket + "/state/[0-9]*")
+		if len(states) == 0 {
+			return os.ErrNotExist
+		}
+		text, err := os.ReadFile(states[len(states)-1])
+		return wait.That(err == nil && strings.Contains(string(text), `"filtered"`) == want, "got %s, %v", text, err)
+	})
 }
 
 // rotateOwnPassword sets a password that the operator has already stored for the backups, as in a secret.
