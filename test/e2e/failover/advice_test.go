@@ -128,7 +128,12 @@ func (x *advised) crashWithMyISAM(differs bool) {
 	advice := x.checked.adviceFor(health.CrashedTables)
 	advice.First().Follow(x.kingbus, nil)
 	rig.AwaitCaughtUp(x.T, x.replica, x.source)
-	if _, err := advice.Choose("compare "+x.replica.Name+" --table d.order").Try(x.kingbus, nil); (err != nil) != differs {
+	if _, err := advice.Choose(
+		"compare "+x.replica.Name+" --table d.order",
+	).Try(
+		x.kingbus,
+		nil,
+	); (err != nil) != differs {
 		x.Fatalf("the comparison: %v", err)
 	}
 	if differs {
@@ -155,7 +160,10 @@ func (x *advised) differentRows(promoted bool) {
 	rig.Wants(x.T, out, differing+" has the finding rows_differ")
 	refusal, _ := x.kingbus("source", "switch", differing)
 	rig.Wants(x.T, refusal, "its rows differ from those of "+x.source.Name+" in d.t")
-	x.node.Await("the end of the promise", func(s api.Status) bool { return s.Verdict.Loss.Code == verdict.LossPossible })
+	x.node.Await(
+		"the end of the promise",
+		func(s api.Status) bool { return s.Verdict.Loss.Code == verdict.LossPossible },
+	)
 	report, _ := x.kingbus("check") // it has obstacles
 	rig.Wants(x.T, report, "last compared", "1 different")
 	advice := rig.ReadAdvice(x.T, refusal)
