@@ -126,6 +126,8 @@ func Systemctl(ctx context.Context, args ...string) (string, error) {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, "systemctl", args...)
 	cmd.Stderr = &stderr
+	// Only ctx decides whether Ctrl-C ends the wait for a job. Other users than root may be asked for a password.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: os.Geteuid() == 0}
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("`systemctl %s` has failed: %w: %s", strings.Join(args, " "), err,

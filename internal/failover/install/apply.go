@@ -98,7 +98,8 @@ func (p *plan) confirm(ctx context.Context) error {
 		last, _ := options.Last(ours.Variable)
 		if _, isNew := written[ours.File]; isNew && last.Number > 0 && !options.Confirms(last) {
 			return fmt.Errorf("`%s --print-defaults` does not end up with %s of %s: check that the user of the "+
-				"server may read that file, and that no other file sets the option", p.now.Binary, ours.Variable, ours.File)
+				"server may read that file, and that no other file sets the option",
+				p.now.Binary, ours.Variable, ours.File)
 		}
 	}
 	return nil
@@ -157,14 +158,17 @@ func (p *plan) restartServer(ctx context.Context) error {
 		}
 		failed = fmt.Errorf("%w. The server runs again with its earlier option files", failed)
 	}
-	if err := errors.Join(failed, await(whole, time.Minute, p.resume)); err != nil {
-		return err
-	}
 	p.out.ServerRestart = RestartDone
-	if p.waits && p.whyNotGuarded() == "" {
-		return await(ctx, patience, p.hasRole)
+	wasSource, guarded := p.standing.source, p.whyNotGuarded() == ""
+	err := await(whole, time.Minute, p.resume)
+	// After a failed second step, the server no longer waits for kingbus.
+	if err == nil && p.waits && guarded && (failed == nil || !p.inSecondStep(p.in(startFile))) {
+		err = await(ctx, patience, p.hasRole)
 	}
-	return nil
+	if err == nil && wasSource && !p.standing.source {
+		p.Say("the server has handed over: the source is now " + p.standing.Source)
+	}
+	return errors.Join(failed, err)
 }
 
 func (p *plan) read(ctx context.Context) (instance.State, error) {
@@ -190,7 +194,8 @@ func (p *plan) resume(ctx context.Context) error {
 	return nil
 }
 
-// hasRole returns an error until a source is writable again, or has handed over, and a replica can commit.
+// hasRole returns an error until a source is writable again, or has handed over, and a replica replicates
+// again. Only then can the next machine hand over to it.
 func (p *plan) hasRole(ctx context.Context) error {
 	state, err := p.read(ctx)
 	if err == nil {
@@ -201,8 +206,8 @@ func (p *plan) hasRole(ctx context.Context) error {
 		return err
 	case !p.state.ReadOnly && state.ReadOnly && (p.standing.source || p.Cluster == nil):
 		return errors.New("kingbus has not made the source writable after its restart: see `kingbus status`")
-	case p.now.MariaDB && state.ReadOnly && state.SemiSync && p.state.Replicating:
-		return errors.New("kingbus has not turned semi-sync off at the replica: see `kingbus server list`")
+	case p.state.Replicating && state.ReadOnly && (!state.Replicating || p.now.MariaDB && state.SemiSync):
+		return errors.New("the replica does not replicate after its restart: see `kingbus server list`")
 	}
 	return nil
 }

@@ -120,7 +120,7 @@ func (p *plan) whyNotGuarded() string {
 	case s.listed.Unguarded != "" || s.LeavesAlone:
 		return "kingbus may not change the role of the server: " + cmp.Or(s.listed.Unguarded, "failover is follow")
 	case s.source && !s.Connected:
-		return "kingbus does not follow the server: " + cmp.Or(s.Problem, "run `kingbus server prepare`")
+		return "kingbus does not follow the server: run `kingbus server prepare`, or see `kingbus source show`"
 	case s.source && code != semisync.CodeWaiting && code != semisync.CodeDisabled:
 		return "kingbus cannot acknowledge the commits of the server: see `kingbus source show`"
 	}
@@ -148,7 +148,8 @@ func (p *plan) refuseRestart(future *service.Options) {
 		p.refuse(refusal + "the commits of the source wait for this replica: first lower the setting acknowledge")
 	case s.source && s.managed() && p.waits && !p.handsOver && !p.startsHandover && !p.inSecondStep(start):
 		p.refuse(
-			refusal + "it is the source, and has no handover: first run `kingbus source switch` with another server",
+			refusal + "it is the source, and has no handover: first run `kingbus source switch` with " +
+				"another server, or follow docs/restart.md",
 		)
 	}
 }

@@ -17,9 +17,10 @@ import (
 )
 
 const (
-	relayLog  = "max_relay_log_size"
-	relaySize = "8388608"
-	header    = "# Written once by `kingbus server install`. You may edit this file.\n"
+	relayLog      = "max_relay_log_size"
+	relaySize     = "8388608"
+	connectErrors = "max_connect_errors = 1000000"
+	header        = "# Written once by `kingbus server install`. You may edit this file.\n"
 )
 
 // durable are the lines that prepare would persist at a MySQL.
@@ -104,7 +105,9 @@ func (p *plan) refuseServer() {
 
 // planMain writes all lines for a new server. A server with an earlier set-up gets only what no file sets.
 func (p *plan) planMain() {
-	isNew := !p.has(p.in(mainFile)) && !p.standing.managed() && !(p.now.MariaDB && p.lacksStart() == nil)
+	// prepare may manage a MariaDB before that has any of its lines.
+	byHand := p.standing.managed() && (!p.now.MariaDB || p.now.On("rpl_semi_sync_master_enabled"))
+	isNew := !p.has(p.in(mainFile)) && !byHand && (!p.now.MariaDB || p.lacksStart() != nil)
 	lines := p.networkLines()
 	if p.now.MariaDB {
 		lines = append(lines, p.mariaLines(isNew)...)
@@ -175,7 +178,7 @@ func (p *plan) mariaLines(isNew bool) (lines []string) {
 	if isNew && !p.BeforeCopy && len(p.channels()) > 0 && p.state.ReadOnly {
 		lines = append(lines, "read_only = ON")
 	}
-	for _, line := range append(slices.Clone(durable), "max_connect_errors = 1000000") {
+	for _, line := range append(slices.Clone(durable), connectErrors) {
 		name, value, _ := strings.Cut(line, " = ")
 		if _, set := p.now.Last(name); isNew || !set && !service.Same(p.now.Get(name), value) {
 			lines = append(lines, line)
@@ -280,9 +283,11 @@ func (p *plan) planStart() {
 		p.waits = p.whyNotGuarded() == "" && (p.state != nil || p.has(pending))
 	}
 	p.out.Pending = !p.waits
+	// The channels may have changed since the first step. Those of the old data do not matter to a copy.
 	text := p.files[pending].Text
-	if text == "" || p.BeforeCopy && p.waits { // the channels of the old data do not matter to the copy
-		text = optionText(p.startLines())
+	unedited := text == startText(true) || text == startText(false)
+	if text == "" || unedited && p.state != nil || p.BeforeCopy && p.waits {
+		text = startText(p.leaderMayStart())
 	}
 	p.future[start] = text
 	switch {
@@ -294,16 +299,20 @@ func (p *plan) planStart() {
 	}
 }
 
-func (p *plan) startLines() []string {
+func startText(leaderStarts bool) string {
 	lines := slices.DeleteFunc(health.MariaConfiguration(), func(l string) bool { return slices.Contains(durable, l) })
-	// The leader would not start a channel of the operator.
-	foreign := !p.BeforeCopy && slices.ContainsFunc(p.channels(), instance.Channel.Foreign)
-	own := health.MariaStartOptions()
-	if statements := cmp.Or(p.now.Get("init_slave"), p.running("init_slave")); !foreign &&
-		(statements == "" || slices.Contains(own, "init_slave = "+statements)) {
-		lines = append(lines, own...)
+	if leaderStarts {
+		lines = append(lines, health.MariaStartOptions()...)
 	}
-	return lines
+	return optionText(lines)
+}
+
+// leaderMayStart is false for a server with the operator's init_slave, or with a channel that the leader would
+// not start.
+func (p *plan) leaderMayStart() bool {
+	statements := cmp.Or(p.now.Get("init_slave"), p.running("init_slave"))
+	return (p.BeforeCopy || !slices.ContainsFunc(p.channels(), instance.Channel.Foreign)) &&
+		(statements == "" || slices.Contains(health.MariaStartOptions(), "init_slave = "+statements))
 }
 
 // judgeStart warns of start settings that an earlier set-up has left incomplete, or has added too early.

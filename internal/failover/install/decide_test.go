@@ -121,11 +121,12 @@ func decided(t *testing.T, maria bool, given files, changes ...change) string {
 		p.out.ServerRestart, p.out.NodeRestart, p.out.Pending, p.out.Changed, p.out.Warnings, p.next())
 }
 
-func managed(f *facts) { f.standing.listed.Name, f.standing.Source = "db1", "db1:3306" }
-func restart(f *facts) { f.RestartServer = true }
-func copied(f *facts)  { f.BeforeCopy = true }
-func emptied(f *facts) { f.state, f.noData = nil, true }
-func noNode(f *facts)  { f.Cluster, f.Node = nil, nil }
+func managed(f *facts)  { f.standing.listed.Name, f.standing.Source = "db1", "db1:3306" }
+func unlinked(f *facts) { f.standing.Connected = false }
+func restart(f *facts)  { f.RestartServer = true }
+func copied(f *facts)   { f.BeforeCopy = true }
+func emptied(f *facts)  { f.state, f.noData = nil, true }
+func noNode(f *facts)   { f.Cluster, f.Node = nil, nil }
 func given(f *facts) {
 	f.checked.Text, f.checked.Masked = "[mysqld]\ninit_connect = secret\n", "# masked\n"
 }
@@ -136,125 +137,163 @@ func followed(f *facts) {
 	f.state.ReadOnly = false
 }
 
+func waiting(leaderStarts bool) change {
+	return func(f *facts) { f.files[f.in(pendingFile)] = machine.File{Text: startText(leaderStarts)} }
+}
+
 func replica(user string) change {
 	return func(f *facts) { f.state.Channel, f.state.ReadOnly = instance.Channel{"Source_User": user}, true }
 }
 
+// The files after the first step, and after the playbook.
+var (
+	first = files{mainFile: playbookMain + "\nmax_relay_log_size = 8M", pendingFile: playbookStart + "\n# edited\n"}
+	old   = files{mainFile: playbookMain, startFile: playbookStart}
+)
+
+var cases = []struct {
+	name    string
+	mysql   bool
+	files   files
+	changes []change
+	want    string // parts of the result, between |; one with ! must not be there
+}{
+	{
+		"new MySQL", true, nil, []change{restart},
+		"zz-kingbus.cnf: max_relay|!sync_binlog|kingbus-handover.conf|memory-limit: 1|SET GLOBAL|" +
+			"server none, node needed",
+	},
+	{"own size of the relay log", true, files{ownFile: "max-relay-log-size=1G"}, nil, "!zz-kingbus|!SET GLOBAL"},
+	{"loopback", true, files{ownFile: "bind-address=127.0.0.1,::1"}, nil, "REFUSED|50-server.cnf:2|--bind-address"},
+	{
+		"loopback with consent", true, files{ownFile: "bind-address=localhost"},
+		[]change{func(f *facts) { f.BindAddress = "0.0.0.0" }}, "bind_address = 0.0.0.0|server needed|--restart`",
+	},
+	{
+		"own address", true, files{ownFile: "bind-address=10.0.0.1"},
+		[]change{func(f *facts) { f.BindAddress = "*" }}, "!bind_a",
+	},
+	{"tunnel", true, files{ownFile: "bind-address=127.0.0.1"}, []change{managed}, "!REFUSED|!bind_a"},
+	{
+		"socket unit", false, files{ownFile: "bind-address=127.0.0.1"},
+		[]change{managed, func(f *facts) { f.socketUnit = true }}, "REFUSED|--bind-address",
+	},
+	{
+		"new MariaDB", false, nil, []change{restart},
+		"key.pem: # a new|cnf: log_bin = binlog|threads = 16|pending: read_only|pending: skip_slave_start|" +
+			"!start.cnf|!server_id|!handover|!announce|restart db|pending true",
+	},
+	{"existing binlog", false, files{ownFile: "log-bin=/log/x"}, nil, "!log_bin"},
+	{"disabled binlog", false, files{ownFile: "log-bin=x\nskip-log-bin"}, nil, "log_bin = binlog"},
+	{"own certificate", false, files{ownFile: "ssl-cert=/c.pem"}, []change{managed}, "!ssl_|!.pem|!announce"},
+	{"known server", false, nil, []change{func(f *facts) { f.standing.source = true }}, "announce|pending true"},
+	{
+		"several domains", false, nil,
+		[]change{func(f *facts) { f.state.Variables["gtid_current_pos"] = "0-1-5,1-1-7" }}, "!threads",
+	},
+	{"no retries", false, files{ownFile: "slave_transaction_retries=0"}, nil, "!threads"},
+	{"foreign channel", false, nil, []change{replica("repl")}, "zz-kingbus.cnf: read_only = ON|!skip_slave_start"},
+	{"own init_slave", false, files{ownFile: "init_slave=DO 1"}, nil, "!skip_slave_start|!init_slave"},
+	{"Galera", false, files{ownFile: "wsrep_on=1"}, nil, "REFUSED|Galera"},
+	{
+		"overrides", false,
+		files{myCnf: "loose-sync-bin = 0\nbinlog_format=row\nskip-read-only", "zzz.cnf": "log-slave-updates=0"},
+		nil,
+		"/etc/my.cnf:2 overrides sync_binlog = 1|my.cnf:4 overrides read_only|zzz.cnf:2|" +
+			"sorts before|!binlog_format",
+	},
+	{"overridden secret", true, files{myCnf: "init_connect=hidden"}, []change{given}, "my.cnf:2|!secret|!hidden"},
+	{"too early", false, first, []change{restart}, "!start.cnf|server none|pending true|server prepare"},
+	{"no link", false, first, []change{followed, unlinked}, "pending true"},
+	{
+		"no acknowledgements", false, first,
+		[]change{followed, func(f *facts) { f.standing.SemiSync.Code = semisync.CodeAside }}, "pending true",
+	},
+	{
+		"left alone", false, first,
+		[]change{followed, func(f *facts) { f.standing.LeavesAlone = true }}, "pending true",
+	},
+	{
+		"second step", false, first, []change{followed, restart},
+		"start.cnf: # edited|kingbus-handover.conf|restart db|pending false",
+	},
+	{
+		"channel moved to kingbus", false, files{mainFile: playbookMain},
+		[]change{managed, replica("kingbus-r1"), waiting(false)}, "start.cnf: skip_slave_start",
+	},
+	{
+		"channel added", false, files{mainFile: playbookMain}, []change{managed, replica("repl"), waiting(true)},
+		"start.cnf: read_only|!skip_slave_start",
+	},
+	{
+		"prepared before its first step", false, files{ownFile: "binlog_format=MIXED"}, []change{followed},
+		"zz-kingbus.cnf: binlog_format = ROW|threads = 16|announce|start.cnf",
+	},
+	{"no node", false, first, []change{noNode}, "pending true|--followed"},
+	{
+		"operator's word", false, first, []change{noNode, restart, func(f *facts) { f.Followed = true }},
+		"start.cnf|restart db|no handover",
+	},
+	{
+		"site of the playbook", false, old, []change{followed},
+		"added.cnf: max_relay|!zz-kingbus.cnf|!start.|!threads|!sync_binlog|server none|warnings []",
+	},
+	{
+		"site of the manual", false, files{ownFile: playbookMain + "\n" + playbookStart}, nil,
+		"added.cnf: max_relay|!zz-kingbus.cnf|!start.|server none",
+	},
+	{
+		"edited file", false, files{mainFile: playbookMain + "\nsync_binlog=0", "zz-kingbus-added.cnf": ""}, nil,
+		"added-2.cnf: max_relay|!cnf: sync_binlog|zz-kingbus.cnf:10 sets sync_binlog to 0",
+	},
+	{"stranded", false, old, nil, "the cluster has no source"},
+	{"restart that would block", false, old, []change{given, restart, replica("repl")}, "REFUSED|does not manage"},
+	{
+		"restart that would stay read-only", true, files{ownFile: "super_read_only"},
+		[]change{given, restart, followed, unlinked}, "REFUSED|does not follow",
+	},
+	{
+		"restart that would fail over", true, nil,
+		[]change{given, restart, followed, func(f *facts) { f.NoHandover = true }}, "REFUSED|source switch",
+	},
+	{
+		"restart in a switchover", true, nil,
+		[]change{given, restart, func(f *facts) { f.standing.switching = true }}, "REFUSED",
+	},
+	{
+		"commits wait for the replica", true, nil,
+		[]change{given, restart, managed, replica("kingbus-1"), func(f *facts) {
+			f.standing.SemiSync.Chain = &semisync.ChainStatus{ChainSettings: acking.ChainSettings{Replicas: 1}}
+		}}, "REFUSED|acknowledge",
+	},
+	{
+		"before a copy", false, nil, []change{copied, given, restart},
+		"server_id = 77|source.cnf.new: # masked|!secret|!start.cnf|!threads|server none|move the files",
+	},
+	{
+		"data moved aside", false, files{newSource: "a", pendingFile: "", mainFile: playbookMain},
+		[]change{copied, emptied, func(f *facts) { f.standing.Connected = true }},
+		"added.cnf: server_id = 77|threads = 16|source.cnf: # the content|" +
+			"start.cnf: skip_slave_start|handover.conf|restore into",
+	},
+	{
+		"copy of several domains", false, nil, []change{copied, emptied, func(f *facts) {
+			f.standing.Connected = true
+			f.standing.Executed, _ = gtid.ParseBinlogState("0-1-5,1-1-7", "0-1-5,1-1-7")
+		}}, "!threads",
+	},
+	{"copy over the source", false, old, []change{followed, copied}, "REFUSED|--before-copy"},
+	{"small machine", true, nil, []change{func(f *facts) { f.Node.Running = 1 }}, "!memory-limit|node none"},
+	{"own memory limit", true, nil, []change{func(f *facts) { f.Node.Limit = 8 }}, "!memory-limit|node none"},
+	{
+		"instance behind NAT", true, nil,
+		[]change{managed, func(f *facts) { f.Node.Instance, f.standing.named = "shop", true }},
+		`"ARGUMENTS=--instance shop db1"|After=kingbus@shop.service`,
+	},
+}
+
 func TestDecide(t *testing.T) {
-	first := files{mainFile: playbookMain + "\nmax_relay_log_size = 8M", pendingFile: playbookStart + "\n# edited\n"}
-	old := files{mainFile: playbookMain, startFile: playbookStart}
-	for _, tc := range []struct {
-		name    string
-		mysql   bool
-		files   files
-		changes []change
-		want    string // parts of the result, between |; one with ! must not be there
-	}{
-		{
-			"new MySQL", true, nil, []change{restart},
-			"zz-kingbus.cnf: max_relay|!sync_binlog|kingbus-handover.conf|memory-limit: 1|SET GLOBAL|server none, node needed",
-		},
-		{"own size of the relay log", true, files{ownFile: "max-relay-log-size=1G"}, nil, "!zz-kingbus|!SET GLOBAL"},
-		{"loopback", true, files{ownFile: "bind-address=127.0.0.1,::1"}, nil, "REFUSED|50-server.cnf:2|--bind-address"},
-		{
-			"loopback with consent", true, files{ownFile: "bind-address=localhost"},
-			[]change{func(f *facts) { f.BindAddress = "0.0.0.0" }}, "bind_address = 0.0.0.0|server needed|--restart`",
-		},
-		{"own address", true, files{ownFile: "bind-address=10.0.0.1"}, []change{func(f *facts) { f.BindAddress = "*" }}, "!bind_a"},
-		{"tunnel", true, files{ownFile: "bind-address=127.0.0.1"}, []change{managed}, "!REFUSED|!bind_a"},
-		{
-			"socket unit", false, files{ownFile: "bind-address=127.0.0.1"},
-			[]change{managed, func(f *facts) { f.socketUnit = true }}, "REFUSED|--bind-address",
-		},
-		{
-			"new MariaDB", false, nil, []change{restart},
-			"key.pem: # a new|cnf: log_bin = binlog|threads = 16|pending: read_only|pending: skip_slave_start|!start.cnf|" +
-				"!server_id|!handover|!announce|restart db|pending true",
-		},
-		{"existing binlog", false, files{ownFile: "log-bin=/log/x"}, nil, "!log_bin"},
-		{"disabled binlog", false, files{ownFile: "log-bin=x\nskip-log-bin"}, nil, "log_bin = binlog"},
-		{"own certificate", false, files{ownFile: "ssl-cert=/c.pem"}, []change{managed}, "!ssl_|!.pem|!announce"},
-		{"known server", false, nil, []change{func(f *facts) { f.standing.source = true }}, "announce|pending true"},
-		{
-			"several domains", false, nil,
-			[]change{func(f *facts) { f.state.Variables["gtid_current_pos"] = "0-1-5,1-1-7" }}, "!threads",
-		},
-		{"no retries", false, files{ownFile: "slave_transaction_retries=0"}, nil, "!threads"},
-		{"foreign channel", false, nil, []change{replica("repl")}, "zz-kingbus.cnf: read_only = ON|!skip_slave_start"},
-		{"own init_slave", false, files{ownFile: "init_slave=DO 1"}, nil, "!skip_slave_start|!init_slave"},
-		{"Galera", false, files{ownFile: "wsrep_on=1"}, nil, "REFUSED|Galera"},
-		{
-			"overrides", false, files{myCnf: "loose-sync-bin = 0\nbinlog_format=row\nskip-read-only", "zzz.cnf": "log-slave-updates=0"}, nil,
-			"/etc/my.cnf:2 overrides sync_binlog = 1|my.cnf:4 overrides read_only|zzz.cnf:2|sorts before|!binlog_format",
-		},
-		{"overridden secret", true, files{myCnf: "init_connect=hidden"}, []change{given}, "my.cnf:2|!secret|!hidden"},
-		{"too early", false, first, []change{restart}, "!start.cnf|server none|pending true|server prepare"},
-		{"no link", false, first, []change{followed, func(f *facts) { f.standing.Connected = false }}, "pending true"},
-		{
-			"no acknowledgements", false, first,
-			[]change{followed, func(f *facts) { f.standing.SemiSync.Code = semisync.CodeAside }}, "pending true",
-		},
-		{"left alone", false, first, []change{followed, func(f *facts) { f.standing.LeavesAlone = true }}, "pending true"},
-		{
-			"second step", false, first, []change{followed, restart},
-			"start.cnf: # edited|kingbus-handover.conf|restart db|pending false",
-		},
-		{"no node", false, first, []change{noNode}, "pending true|--followed"},
-		{
-			"operator's word", false, first, []change{noNode, restart, func(f *facts) { f.Followed = true }},
-			"start.cnf|restart db|no handover",
-		},
-		{
-			"site of the playbook", false, old, []change{followed},
-			"added.cnf: max_relay|!zz-kingbus.cnf|!start.|!threads|!sync_binlog|server none|warnings []",
-		},
-		{
-			"site of the manual", false, files{ownFile: playbookMain + "\n" + playbookStart}, nil,
-			"added.cnf: max_relay|!zz-kingbus.cnf|!start.|server none",
-		},
-		{
-			"edited file", false, files{mainFile: playbookMain + "\nsync_binlog=0", "zz-kingbus-added.cnf": ""}, nil,
-			"added-2.cnf: max_relay|!cnf: sync_binlog|zz-kingbus.cnf:10 sets sync_binlog to 0",
-		},
-		{"stranded", false, old, nil, "the cluster has no source"},
-		{"restart that would block", false, old, []change{given, restart, replica("repl")}, "REFUSED|does not manage"},
-		{
-			"restart that would stay read-only", true, files{ownFile: "super_read_only"},
-			[]change{given, restart, followed, func(f *facts) { f.standing.Connected = false }}, "REFUSED|does not follow",
-		},
-		{
-			"restart that would fail over", true, nil,
-			[]change{given, restart, followed, func(f *facts) { f.NoHandover = true }}, "REFUSED|source switch",
-		},
-		{"restart in a switchover", true, nil, []change{given, restart, func(f *facts) { f.standing.switching = true }}, "REFUSED"},
-		{
-			"commits wait for the replica", true, nil, []change{given, restart, managed, replica("kingbus-1"), func(f *facts) {
-				f.standing.SemiSync.Chain = &semisync.ChainStatus{ChainSettings: acking.ChainSettings{Replicas: 1}}
-			}}, "REFUSED|acknowledge",
-		},
-		{
-			"before a copy", false, nil, []change{copied, given, restart},
-			"server_id = 77|source.cnf.new: # masked|!secret|!start.cnf|!threads|server none|move the files",
-		},
-		{
-			"data moved aside", false, files{newSource: "a", pendingFile: "", mainFile: playbookMain},
-			[]change{copied, emptied, func(f *facts) { f.standing.Connected = true }},
-			"added.cnf: server_id = 77|threads = 16|source.cnf: # the content|start.cnf: skip_slave_start|handover.conf|restore into",
-		},
-		{
-			"copy of several domains", false, nil, []change{copied, emptied, func(f *facts) {
-				f.standing.Connected = true
-				f.standing.Executed, _ = gtid.ParseBinlogState("0-1-5,1-1-7", "0-1-5,1-1-7")
-			}}, "!threads",
-		},
-		{"copy over the source", false, old, []change{followed, copied}, "REFUSED|--before-copy"},
-		{"small machine", true, nil, []change{func(f *facts) { f.Node.Running = 1 }}, "!memory-limit|node none"},
-		{"own memory limit", true, nil, []change{func(f *facts) { f.Node.Limit = 8 }}, "!memory-limit|node none"},
-		{
-			"instance behind NAT", true, nil, []change{managed, func(f *facts) { f.Node.Instance, f.standing.named = "shop", true }},
-			`"ARGUMENTS=--instance shop db1"|After=kingbus@shop.service`,
-		},
-	} {
+	for _, tc := range cases {
 		got := decided(t, !tc.mysql, tc.files, tc.changes...)
 		for part := range strings.SplitSeq(tc.want, "|") {
 			if text, absent := strings.CutPrefix(part, "!"); strings.Contains(got, text) == absent ||
@@ -263,6 +302,13 @@ func TestDecide(t *testing.T) {
 				t.Errorf("%s: want %s in:\n%s", tc.name, part, got)
 			}
 		}
+	}
+}
+
+func TestAdds(t *testing.T) {
+	asked := append(health.MariaConfiguration(), "sync_binlog = 1", "ssl_cert = /a")
+	if !Adds(asked) || Adds(append(asked, "server_id = 2")) || Adds([]string{"sync_binlog = 1"}) {
+		t.Error("Adds must hold only for the lines of a MariaDB that Run writes")
 	}
 }
 

@@ -12,9 +12,12 @@ package install
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/prepare"
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/optionfile"
 	"kingbus/internal/mysql/service"
 )
@@ -139,6 +142,16 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	}
 	p.out.Next = p.next()
 	return p.out, err
+}
+
+// Adds reports whether Run would give a MariaDB all of some lines, which prepare asks for.
+func Adds(lines []string) bool {
+	ours := slices.Concat(durable, health.MariaConfiguration(), health.MariaStartOptions(), []string{connectErrors})
+	other := func(line string) bool {
+		name, _, _ := strings.Cut(line, " = ")
+		return !slices.Contains(ours, line) && !slices.Contains([]string{"log_bin", "ssl_cert", "ssl_key"}, name)
+	}
+	return slices.Contains(lines, "rpl_semi_sync_master_wait_no_slave = ON") && !slices.ContainsFunc(lines, other)
 }
 
 // Leftovers says what an operator may remove from the machines after `kingbus server leave`.

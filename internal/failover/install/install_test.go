@@ -16,7 +16,8 @@ import (
 // the playbook have real restarts.
 const oneUnit = `#!/bin/sh
 case "$*" in
-show*' mysql.service') printf 'Id=mysql.service\nLoadState=loaded\nActiveState=active\nExecStart={ argv[]=%s ; ignore_errors=no }' ;;
+show*' mysql.service')
+	printf 'Id=mysql.service\nLoadState=loaded\nActiveState=active\nExecStart={ argv[]=%s ; ignore_errors=no }' ;;
 is-* | restart*) exit 1 ;;
 esac
 `
@@ -26,7 +27,8 @@ func TestRun(t *testing.T) {
 	for flavour, args := range map[mysqltest.Flavour][]string{
 		mysqltest.MySQL84: nil,
 		mysqltest.MariaDB118: {
-			"--character-set-client-handshake=FALSE", "--character-set-server=utf8mb4", "--collation-server=utf8mb4_unicode_ci",
+			"--character-set-client-handshake=FALSE", "--character-set-server=utf8mb4",
+			"--collation-server=utf8mb4_unicode_ci",
 		},
 	} {
 		t.Run(string(flavour), func(t *testing.T) {

@@ -13,11 +13,11 @@ import (
 	"kingbus/test/kit/mysqltest"
 )
 
-// shown returns what systemd 252 prints for a unit.
+// shown returns what `systemctl show` prints for a unit.
 func shown(argv, more string) string {
-	return "ExecStart={ path=" + strings.Fields(argv)[0] + " ; argv[]=" + argv + " ; ignore_errors=no ; start_time=[n/a] ; " +
-		"stop_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }\nUser=mysql\nId=db.service\nLoadState=loaded\n" +
-		"ActiveState=active\n" + more
+	return "ExecStart={ path=" + strings.Fields(argv)[0] + " ; argv[]=" + argv + " ; ignore_errors=no ; " +
+		"start_time=[n/a] ; stop_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }\nUser=mysql\nId=db.service\n" +
+		"LoadState=loaded\nActiveState=active\n" + more
 }
 
 func TestParseUnit(t *testing.T) {
@@ -25,7 +25,10 @@ func TestParseUnit(t *testing.T) {
 	for _, tc := range []struct{ name, shown, manager, want string }{
 		{"Debian", shown(debian, "Environment="), "LANG=C", "/usr/sbin/mariadbd []"},
 		{"set-environment", shown(debian, ""), "MYSQLD_OPTS=$'--a=1 --b'", "/usr/sbin/mariadbd [--a=1 --b]"},
-		{"drop-in", shown(debian, `Environment=A=1 "MYSQLD_OPTS=--a 1 --b"`), "MYSQLD_OPTS=--c", "/usr/sbin/mariadbd [--a=1 --b]"},
+		{
+			"drop-in", shown(debian, `Environment=A=1 "MYSQLD_OPTS=--a 1 --b"`), "MYSQLD_OPTS=--c",
+			"/usr/sbin/mariadbd [--a=1 --b]",
+		},
 		{
 			"Red Hat", shown("/usr/libexec/mysqld --basedir=/usr ${MYSQLD_OPTS}",
 				"Environment=MYSQLD_OPTS=--a\nEnvironmentFiles=/etc/sysconfig/mysql (ignore_errors=yes)"),
@@ -35,7 +38,10 @@ func TestParseUnit(t *testing.T) {
 			"script", shown("/bin/sh -c set -f; VAR=`/usr/bin/galera_recovery --x`; exec "+debian+" $VAR", ""),
 			"MYSQLD_OPTS=--a", "/usr/sbin/mariadbd [--a]",
 		},
-		{"directory", shown("/usr/sbin/mysqld --tmpdir /run/mysqld", ""), "", "/usr/sbin/mysqld [--tmpdir=/run/mysqld]"},
+		{
+			"directory", shown("/usr/sbin/mysqld --tmpdir /run/mysqld", ""), "",
+			"/usr/sbin/mysqld [--tmpdir=/run/mysqld]",
+		},
 		{"init script", shown("/etc/init.d/mysql start", ""), "", " []"},
 	} {
 		c := parseUnit(tc.shown, tc.manager, func(path string) string {
@@ -55,10 +61,11 @@ func TestParseUnit(t *testing.T) {
 	}
 }
 
-// The files of MySQL 8.0.27 and 8.4, with one variable of each kind.
+// The two versions of mysqld-auto.cnf, each with a dynamic and a static variable.
 const (
-	persisted1 = `{ "Version" : 1 , "mysql_server" : { "max_connections" : { "Value" : "9" , "Metadata" : { "Timestamp" : 1 ,
-		"User" : "root" , "Host" : "" } } , "mysql_server_static_options" : { "back_log" : { "Value" : "7" } } } }`
+	persisted1 = `{ "Version" : 1 , "mysql_server" : { "max_connections" : { "Value" : "9" , "Metadata" :
+		{ "Timestamp" : 1 , "User" : "root" , "Host" : "" } } ,
+		"mysql_server_static_options" : { "back_log" : { "Value" : "7" } } } }`
 	persisted2 = `{"Version": 2, "mysql_dynamic_parse_early_variables": {"max_connections": {"Value": "9", "Metadata":
 		{"Host": "", "User": "root", "Timestamp": 1}}}, "mysql_static_variables": {"back_log": {"Value": "7"}}}`
 )
@@ -94,12 +101,14 @@ func TestOptions(t *testing.T) {
 		t.Run(string(flavour), func(t *testing.T) {
 			binary, dir := mysqltest.Installed(t, flavour), t.TempDir()
 			for name, text := range map[string]string{
-				"real.cnf": "[mysqld]\nsync_binlog=5\nread_only\nskip_slave_start\nmax_connect_errors=1\nnet_retry_count=1\n" +
-					"!includedir $DIR/d/\nback_log=11\n[client]\nback_log=12\n!include $DIR/missing\n",
-				"d/a.cnf":   "[server]\nloose-sync-binlog = '6' # no\r\nskip-read_only\nback_log=13\nmax_allowed_packet=2M\n",
-				"d/Z.cnf":   "[MYSQLD]\nsync_binlog=7\nenable-local-infile=0\nskip-skip-slave-start\n",
-				"d/b.bak":   "[mysqld]\nsync_binlog=8\n",
-				"d/c.cnf":   "[mysqld-8.4]\nwait_timeout=84\n[mariadb]\nwait_timeout=118\nmax_connect_err=2\n[mysqld-5.7]\nwait_timeout=57\n",
+				"real.cnf": "[mysqld]\nsync_binlog=5\nread_only\nskip_slave_start\nmax_connect_errors=1\n" +
+					"net_retry_count=1\n!includedir $DIR/d/\nback_log=11\n[client]\nback_log=12\n!include $DIR/missing\n",
+				"d/a.cnf": "[server]\nloose-sync-binlog = '6' # no\r\nskip-read_only\n" +
+					"back_log=13\nmax_allowed_packet=2M\n",
+				"d/Z.cnf": "[MYSQLD]\nsync_binlog=7\nenable-local-infile=0\nskip-skip-slave-start\n",
+				"d/b.bak": "[mysqld]\nsync_binlog=8\n",
+				"d/c.cnf": "[mysqld-8.4]\nwait_timeout=84\n[mariadb]\nwait_timeout=118\nmax_connect_err=2\n" +
+					"[mysqld-5.7]\nwait_timeout=57\n",
 				"d/all.cnf": "[mysqld]\nsync_binlog=9\n",
 			} {
 				f := machine.File{

@@ -70,8 +70,8 @@ func Find(ctx context.Context, unit string) (*Server, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return nil, fmt.Errorf("systemd has no unit %s: run this command on the server's machine, or name its unit "+
-			"with --unit", strings.Join(names, " or "))
+		return nil, fmt.Errorf("systemd has no such unit (%s): run this command on the server's machine, or name its "+
+			"unit with --unit", strings.Join(names, ", "))
 	case found[0].Binary == "":
 		return nil, fmt.Errorf("ExecStart of the unit %s names neither mysqld nor mariadbd, so the server's options "+
 			"are unknown: choose another unit with --unit, or follow docs/limits/install.md", found[0].Unit)

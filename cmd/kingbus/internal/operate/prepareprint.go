@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/prepare"
 )
 
@@ -109,8 +110,8 @@ func leftLines(plan *prepare.Plan) (lines []string) {
 			lines = append(lines, "      "+cli.Printable(l.Next))
 		}
 		for _, line := range l.Config {
-			if !slices.Contains(config, "      "+line) {
-				config = append(config, "      "+line)
+			if !slices.Contains(config, line) {
+				config = append(config, line)
 			}
 		}
 		restart = restart || l.Restart
@@ -119,7 +120,13 @@ func leftLines(plan *prepare.Plan) (lines []string) {
 			if restart {
 				heading = "  Add these lines to its configuration, and restart it:"
 			}
-			lines = slices.Concat(lines, []string{heading, "      [mysqld]"}, config)
+			lines = append(lines, heading, "      [mysqld]")
+			for _, line := range config {
+				lines = append(lines, "      "+line)
+			}
+			if install.Adds(config) {
+				lines = append(lines, "  On its machine, `sudo kingbus server install --restart` does that for you.")
+			}
 			config, restart = nil, false
 		}
 	}

@@ -25,7 +25,7 @@ import (
 	"kingbus/internal/settings/config"
 )
 
-const serverInstallHelp = `Set up the machine of a MySQL or MariaDB server. Run the command as root on each such machine.
+const serverInstallHelp = `Set up the machine of a MySQL or MariaDB server. Run this as root on each such machine.
 
 It writes option files for the server, and for MariaDB a TLS certificate. It also installs the
 handover, and limits the memory of the local node. It adds only what is missing, so you can
@@ -84,14 +84,15 @@ func serverInstallCommand(p cli.Process) *cobra.Command {
 		if err := in.readFlags(); err != nil {
 			return cli.WithCode(cli.ExitUsage, err)
 		}
-		if err := in.findNode(cmd, ask); err != nil {
-			return cli.WithCode(cli.ExitFailed, err)
-		}
 		if in.RestartServer && !in.DryRun { // a replica must get its replication back, also if ssh has ended
 			signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 		}
 		in.Say = func(text string) { fmt.Fprintln(out.Steps(), cli.Printable(text)) }
-		result, err := install.Run(cmd.Context(), in.Config)
+		var result install.Result
+		err := in.findNode(cmd, ask)
+		if err == nil {
+			result, err = install.Run(cmd.Context(), in.Config)
+		}
 		if errors.Is(err, fs.ErrPermission) {
 			err = fmt.Errorf("%w; run this command as root", err)
 		}
@@ -227,6 +228,9 @@ func installedText(r install.Result) string {
 		}
 		for _, action := range r.Actions {
 			lines = append(lines, "would "+action)
+		}
+		if r.ServerRestart == install.RestartNeeded {
+			lines = append(lines, "The server gets these options only with a restart.")
 		}
 	}
 	if r.DryRun || !r.Changed {
