@@ -82,6 +82,10 @@ func savedOptions(original sysvar.Original, libraries []string) string {
 	}
 	options := original.Options(false)
 	options.NotCopied = append(options.NotCopied, secret...)
+	if _, known := original.Variables[sysvar.Handshake]; original.MariaDB && !known {
+		options.NotCopied = append(options.NotCopied,
+			sysvar.NotCopied{Variable: sysvar.Handshake, Reason: "the backup does not have it"})
+	}
 	for _, library := range libraries {
 		if line, fits := sysvar.Line("plugin_load_add", library); fits {
 			options.Lines = append(options.Lines, line)

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/mysql/portable"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/archive"
@@ -36,7 +37,8 @@ func TestMariaTraits(t *testing.T) {
 		o.Through = through
 		o.Args = append(o.Args, "--plugin-load-add=auth_ed25519;ha_archive;ha_federatedx;file_key_management",
 			"--file-key-management-filename="+keys, "--file-key-management-filekey="+password,
-			"--innodb-encrypt-tables=ON", "--innodb-encrypt-log", "--default-time-zone=+08:00")
+			"--innodb-encrypt-tables=ON", "--innodb-encrypt-log", "--default-time-zone=+08:00",
+			"--skip-character-set-client-handshake")
 	})
 	far := fmt.Sprintf("(n INT) ENGINE = FEDERATED CONNECTION = 'mysql://dba:%s@%s/d/near'", rig.Password,
 		s.source.Addr())
@@ -54,6 +56,8 @@ func TestMariaTraits(t *testing.T) {
 	var restored backup.Outcome
 	s.run(0, &restored, "restore", "--into", s.target(), "--to", "latest", "--replica")
 	rig.Wants(t, strings.Join(restored.Warnings, "\n"), scratch.MariaKeyring, "auth_ed25519.so")
+	s.offers(restored, mysqltest.MariaDB118, `client_handshake = "OFF"`, `default_time_zone = "+08:00"`,
+		`plugin_load_add = "auth_ed25519.so"`)
 	first, replica := restored.Plan.Backup, s.start("db2", restored.Dir, "--read-only")
 	s.prepare(replica)
 
@@ -102,6 +106,22 @@ func TestMariaTraits(t *testing.T) {
 		SELECT id FROM d.days FORCE INDEX (day) WHERE day = '2026-12-01';
 		SELECT event_name FROM information_schema.events WHERE status = 'DISABLED' ORDER BY 1`)
 	s.hidesPassword()
+}
+
+// offers checks the settings that a restore has left beside the data.
+func (s *site) offers(o backup.Outcome, flavour mysqltest.Flavour, lines ...string) {
+	options, err := os.ReadFile(o.Options)
+	s.must(err)
+	list, err := os.ReadFile(filepath.Join(o.Dir, "kingbus-variables.txt"))
+	s.must(err)
+	rig.Wants(s.T, string(options), lines...)
+	rig.Wants(s.T, string(list), "\nmax_error_count = ", "\ntime_zone = ")
+	if strings.Contains(string(options)+string(list), "the-password") {
+		s.Error("the settings have a secret")
+	}
+	replica := portable.Replica{Mysqld: mysqltest.Installed(s.T, flavour), Replaced: true}
+	_, err = portable.Check(s.Context(), string(options), replica)
+	s.must(err)
 }
 
 // hidesPassword checks the error of a replay that stops at an account statement.
@@ -175,6 +195,7 @@ func TestMySQLTraits(t *testing.T) {
 			s.awaitArchive()
 			o := s.restore(second, "--to", "latest")
 			s.must(os.Rename(filepath.Join(o.Dir, o.Keyring), keys))
+			s.offers(o, flavour, `validate_password.policy = "LOW"`)
 			s.same(s.startRestored("restored", o), "SELECT * FROM d.secret; SHOW CREATE TABLE d.secret; "+
 				"SHOW CREATE EVENT d.paused")
 		})
