@@ -33,8 +33,14 @@ func (r Report) WithAlike() Report {
 				f.Goals = slices.Concat(f.Goals, only)
 			case slices.Contains(uncompared, f.ID):
 				blocking = append(blocking, health.Finding{
-					ID: f.ID, Level: f.Level, Server: f.Server, Goals: only, Unknown: true, Command: f.Command, Next: f.Next,
-					Text: "the servers were not compared, because " + f.Text,
+					ID:      f.ID,
+					Level:   f.Level,
+					Server:  f.Server,
+					Goals:   only,
+					Unknown: true,
+					Command: f.Command,
+					Next:    f.Next,
+					Text:    "the servers were not compared, because " + f.Text,
 				})
 			}
 			rest = append(rest, f)

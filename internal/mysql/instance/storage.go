@@ -98,7 +98,8 @@ func (s State) ReadStorage(ctx context.Context, c Conn) (st Storage, _ error) {
 // ReadChanged returns the names of the global variables that do not have their compiled default. MariaDB misses some
 // of those from option files, such as the time zone. With sinceStart, it returns only those that SQL has set.
 func ReadChanged(ctx context.Context, c Conn, sinceStart bool) ([]string, error) {
-	from, origin := "performance_schema.variables_info WHERE variable_source", "NOT IN ('COMPILED', 'COMPILE-TIME', 'AUTO')"
+	from := "performance_schema.variables_info WHERE variable_source"
+	origin := "NOT IN ('COMPILED', 'COMPILE-TIME', 'AUTO')"
 	if c.MariaDB() {
 		from = "information_schema.system_variables WHERE global_value_origin"
 	}

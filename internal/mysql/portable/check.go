@@ -112,7 +112,8 @@ func parse(text string) ([]optionfile.Line, error) {
 	}
 	for i, line := range strings.Split(text, "\n") {
 		switch {
-		case len(line) >= maxLine, strings.ContainsFunc(line, func(r rune) bool { return r != '\t' && unicode.IsControl(r) }):
+		case len(line) >= maxLine,
+			strings.ContainsFunc(line, func(r rune) bool { return r != '\t' && unicode.IsControl(r) }):
 			return nil, fmt.Errorf("line %d of the options is too long for a server, or has a control character", i+1)
 		case strings.HasPrefix(line, "!"), strings.HasPrefix(line, "[") && !strings.EqualFold(line, "[mysqld]"):
 			return nil, fmt.Errorf("line %d of the options includes a file or begins another group: put all options "+
@@ -154,8 +155,13 @@ func (c *check) option(o service.Option, secret bool) {
 			path = filepath.Dir(path)
 		}
 		if _, err := os.Stat(path); err != nil {
-			c.refuse(o.Number, "%s needs %.300q, which this machine lacks. Copy it from the source's machine, with its "+
-				"owner and mode, or change the line", o.Variable, path)
+			c.refuse(
+				o.Number,
+				"%s needs %.300q, which this machine lacks. Copy it from the source's machine, with its "+
+					"owner and mode, or change the line",
+				o.Variable,
+				path,
+			)
 		}
 	}
 }
@@ -210,8 +216,11 @@ func (c *check) validate(ctx context.Context, text string) (string, error) {
 		}
 	}
 	if slices.Sort(unknown); len(unknown) > 0 {
-		c.Warnings = append(c.Warnings, "this server ignores these options, unless a plugin or a component in its data "+
-			"directory has them: "+strings.Join(unknown, ", "))
+		c.Warnings = append(
+			c.Warnings,
+			"this server ignores these options, unless a plugin or a component in its data "+
+				"directory has them: "+strings.Join(unknown, ", "),
+		)
 	}
 	return help, nil
 }
@@ -249,8 +258,9 @@ func (c *check) data(ctx context.Context, s instance.State, help string) (failed
 	}
 	for _, name := range []string{"default_storage_engine", "default_tmp_storage_engine", "enforce_storage_engine"} {
 		o := c.given[name]
-		if o.Value != "" && !strings.Contains(help, "__"+strings.ToLower(o.Value)+"[") && (!plainName.MatchString(o.Value) ||
-			!finds("SELECT 1 FROM information_schema.engines WHERE support <> 'NO' AND engine = '"+o.Value+"'")) {
+		if o.Value != "" && !strings.Contains(help, "__"+strings.ToLower(o.Value)+"[") &&
+			(!plainName.MatchString(o.Value) ||
+				!finds("SELECT 1 FROM information_schema.engines WHERE support <> 'NO' AND engine = '"+o.Value+"'")) {
 			c.refuse(o.Number, "this server lacks the storage engine %.100q, and would not start. Install it with "+
 				"INSTALL PLUGIN", o.Value)
 		}

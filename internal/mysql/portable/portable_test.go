@@ -47,7 +47,8 @@ func TestOptions(t *testing.T) {
 		got := started(t, tc.file, map[string]string{"sql_mode": ""}).options(false)
 		want := strings.TrimPrefix(tc.want+`|loose_sql_mode = ""`, "|")
 		remarks := strings.Join(got.Remarks(), "\n")
-		if strings.Join(got.Lines, "|") != want || !strings.Contains(remarks, tc.named) || strings.Contains(remarks, "hidden") {
+		if strings.Join(got.Lines, "|") != want || !strings.Contains(remarks, tc.named) ||
+			strings.Contains(remarks, "hidden") {
 			t.Errorf("%s: %q\n%s", tc.name, got.Lines, remarks)
 		}
 	}
@@ -119,8 +120,13 @@ func TestRealServers(t *testing.T) {
 			execAll(t, db, "SET GLOBAL tmp_table_size = 33554432, GLOBAL max_heap_table_size = 33554432, "+
 				"GLOBAL optimizer_switch = 'semijoin=off', GLOBAL character_set_client = latin2")
 			source := stateOf(t, db)
-			if (source.Variables[sysvar.Handshake] == "OFF") != flavour.MariaDB() || plain.Variables[sysvar.Handshake] != "ON" {
-				t.Errorf("the handshake is %s, and was %s", source.Variables[sysvar.Handshake], plain.Variables[sysvar.Handshake])
+			if (source.Variables[sysvar.Handshake] == "OFF") != flavour.MariaDB() ||
+				plain.Variables[sysvar.Handshake] != "ON" {
+				t.Errorf(
+					"the handshake is %s, and was %s",
+					source.Variables[sysvar.Handshake],
+					plain.Variables[sysvar.Handshake],
+				)
 			}
 			options, err := Read(t.Context(), connect(t, db), mysqld, true)
 			if err != nil {
@@ -207,7 +213,10 @@ func restartWith(t *testing.T, db *mysqltest.Instance, text string) {
 }
 
 func connect(t *testing.T, db *mysqltest.Instance) instance.Conn {
-	c, err := mysqlctl.Dial(t.Context(), mysqlctl.Server{Host: db.Host, Port: uint16(db.Port), User: "dba", Password: "pw"})
+	c, err := mysqlctl.Dial(
+		t.Context(),
+		mysqlctl.Server{Host: db.Host, Port: uint16(db.Port), User: "dba", Password: "pw"},
+	)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -68,7 +68,7 @@ func Read(ctx context.Context, c instance.Conn, mysqld string, withSecrets bool)
 	}
 	out = s.options(withSecrets)
 	for _, o := range s.start {
-		warning := o.File + " was changed after the server's start, so the output can have options that are not in effect"
+		warning := o.File + " was changed after the server's start, so some of its options may not be in effect"
 		info, err := os.Stat(o.File)
 		if err == nil && !o.Persisted && info.ModTime().After(started) && !slices.Contains(out.Warnings, warning) &&
 			sysvar.NeverCopied(o.Variable) == "" {
@@ -86,7 +86,8 @@ func Read(ctx context.Context, c instance.Conn, mysqld string, withSecrets bool)
 // readLibraries leaves out what the account may not read. `kingbus check` compares that later.
 func readLibraries(ctx context.Context, c instance.Conn) (all []string, _ error) {
 	queries := []string{
-		"SELECT plugin_library FROM information_schema.plugins WHERE plugin_status = 'ACTIVE'", "SELECT dl FROM mysql.func",
+		"SELECT plugin_library FROM information_schema.plugins WHERE plugin_status = 'ACTIVE'",
+		"SELECT dl FROM mysql.func",
 	}
 	if !c.MariaDB() {
 		queries = append(queries, "SELECT REPLACE(component_urn, 'file://', '') FROM mysql.component")
@@ -105,7 +106,11 @@ func readLibraries(ctx context.Context, c instance.Conn) (all []string, _ error)
 // options returns the options of the start in their order, and then the present values of variables. These replace the
 // options for the same variable, because applications see them.
 func (s source) options(withSecrets bool) sysvar.Options {
-	original := sysvar.Original{Variables: s.Variables, MariaDB: s.MariaDB(), Changed: slices.Concat(s.assigned, layout)}
+	original := sysvar.Original{
+		Variables: s.Variables,
+		MariaDB:   s.MariaDB(),
+		Changed:   slices.Concat(s.assigned, layout),
+	}
 	out := original.Options(withSecrets)
 	var lines, loaded []string
 	for _, o := range s.start {

@@ -62,7 +62,8 @@ func NeverCopied(option string) string {
 }
 
 var (
-	secretName  = regexp.MustCompile(`secret|[_.](pass(word|wd|phrase)?|pwd|auth|token|(file)?key|pin|credentials?)$`)
+	secretName = regexp.MustCompile(
+		`secret|[_.](pass(word|wd|phrase)?|pwd|auth|token|(access|api|file|private)_?key|pin|credentials?)$`)
 	secretValue = regexp.MustCompile(`(?i)(password|passwd|pwd|secret|token)\s*=|://[^/\s]*:[^/\s]*@`)
 	// Switches such as mysql_native_password have the name of a secret.
 	switchValue = regexp.MustCompile(`(?i)^(|0|1|on|off|true|false|force|force_plus_permanent)$`)

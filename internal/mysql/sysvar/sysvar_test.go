@@ -35,3 +35,35 @@ func TestOtherMachine(t *testing.T) {
 		}
 	}
 }
+
+func TestNeverCopied(t *testing.T) {
+	for reason, names := range map[string]string{
+		"": `loose-skip-name-resolve unix_socket slave_type_conversions slow_query_log binlog_expire_logs_seconds
+			validate_password.policy auto_increment_offset innodb_data_file_path plugin_load_add max_binlog_cache_size`,
+		OfMachine:    "server-id skip-ssl plugin_dir system_time_zone",
+		OfRole:       "gtid_domain_id plugin-rpl-semi-sync-master-enabled east.replicate_do_db skip-slave-start",
+		SetByKingbus: "disable-log-bin max_connect_errors",
+		Durability:   "SYNC_BINLOG skip-innodb-doublewrite",
+		Emergency:    "loose-skip-grant-tables innodb_force_recovery",
+		OfGroup:      "wsrep_on wsrep_node_name loose-group_replication_group_name",
+		Keys:         "early-plugin-load innodb_encrypt_tables file_key_management_filekey",
+		Sized:        "autoset-back-log hot.key_buffer_size",
+	} {
+		for name := range strings.FieldsSeq(names) {
+			if got := NeverCopied(name); got != reason {
+				t.Errorf("%s: got %q, want %q", name, got, reason)
+			}
+		}
+	}
+}
+
+func TestIsSecret(t *testing.T) {
+	for option, want := range map[string]bool{
+		"loose-init-connect=DO 1": true, "s3_access_key=A": true, "ldap_bind_pwd=1234": true, "x=uid=a;Password=b": true,
+		"init_connect=": false, "mysql_native_password=ON": false, "max_seeks_for_key=100": false,
+	} {
+		if name, value, _ := strings.Cut(option, "="); IsSecret(name, value) != want {
+			t.Errorf("%s: want %t", option, want)
+		}
+	}
+}

@@ -68,7 +68,7 @@ var table = []row{
 		regexp_time_limit regexp_stack_limit max_points_in_geometry`},
 
 	// Variables with rules of their own.
-	{is: Ignored, names: `tx_isolation system_time_zone binlog_row_metadata binlog_row_value_options *expire_logs_*`},
+	{is: Ignored, names: `tx_isolation binlog_row_metadata binlog_row_value_options *expire_logs_*`},
 	{is: Ignored, stays: SetByKingbus, names: `log_bin log_*_updates binlog_format binlog_row_image binlog_error_action
 		max_connect_errors persisted_globals_load`},
 	{is: Ignored, stays: Durability, names: `sync_binlog innodb_flush_log_at_* innodb_doublewrite* sync_*_info
@@ -77,11 +77,15 @@ var table = []row{
 	{is: Ignored, stays: OfMachine, names: `server_id server_uuid server_uid hostname version* build_id port *_port
 		*socket *_address report_* *dir *_directory innodb_directories pid_file *_key_path *ssl_ca *ssl_capath *ssl_cert
 		*ssl_key *ssl_crl* aria_log_dir_path log_bin_basename log_bin_index wsrep_node_* wsrep_provider_options
-		general_log_file slow_query_log_file log_slow_query_file log_error innodb_ft_aux_table`},
+		general_log_file slow_query_log_file log_slow_query_file log_error innodb_ft_aux_table system_time_zone`},
 	// Its role and its position.
-	{is: Ignored, stays: OfRole, names: `read_only super_read_only gtid_* rpl_* replica_* slave_* replicate_* *relay_log*
+	{
+		is:    Ignored,
+		stays: OfRole,
+		names: `read_only super_read_only gtid_* rpl_* replica_* slave_* replicate_* *relay_log*
 		clone_* init_replica init_slave skip_*_start sql_*_skip_counter wsrep_start_position event_scheduler offline_mode
-		transaction_read_only tx_read_only`},
+		transaction_read_only tx_read_only`,
+	},
 	// Logs and measurements.
 	{is: Ignored, names: `general_log* slow_query_log* log_slow_* long_query_time log_error* log_warnings log_output
 		performance_schema* innodb_monitor_*`},

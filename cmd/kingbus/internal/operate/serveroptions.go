@@ -148,7 +148,12 @@ func (r optionsRun) atSocket(ctx context.Context, given bool, do onServer) error
 }
 
 // overNetwork logs in to the server in args, or else to the source of the cluster.
-func (r optionsRun) overNetwork(ctx context.Context, ask func() (*cli.Client, error), args []string, do onServer) error {
+func (r optionsRun) overNetwork(
+	ctx context.Context,
+	ask func() (*cli.Client, error),
+	args []string,
+	do onServer,
+) error {
 	c, err := ask()
 	if err != nil {
 		return err
