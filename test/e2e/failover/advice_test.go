@@ -128,12 +128,8 @@ func (x *advised) crashWithMyISAM(differs bool) {
 	advice := x.checked.adviceFor(health.CrashedTables)
 	advice.First().Follow(x.kingbus, nil)
 	rig.AwaitCaughtUp(x.T, x.replica, x.source)
-	if _, err := advice.Choose(
-		"compare "+x.replica.Name+" --table d.order",
-	).Try(
-		x.kingbus,
-		nil,
-	); (err != nil) != differs {
+	compare := advice.Choose("compare " + x.replica.Name + " --table d.order")
+	if _, err := compare.Try(x.kingbus, nil); (err != nil) != differs {
 		x.Fatalf("the comparison: %v", err)
 	}
 	if differs {

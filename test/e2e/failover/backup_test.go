@@ -144,7 +144,9 @@ func (x *nightly) refusesObstacles() {
 	x.awaitFilterMark(true)
 	rig.Execute(x.T, x.two, "SET GLOBAL replicate_ignore_db = ''; START SLAVE")
 	x.refuses("two: it has had a replication filter", "--from", named(x.two), "--password-file", x.from[len(x.from)-1])
-	x.must("finding", "accept", "removed_filter", "two")
+	if out, err := x.node.Run("finding", "accept", "removed_filter", "two"); err != nil {
+		x.Fatalf("%v\n%s", err, out)
+	}
 	x.awaitFilterMark(false)
 	x.write("DELETE FROM d.old; INSERT INTO d.old VALUES (1)")
 }
