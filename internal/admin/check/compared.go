@@ -30,7 +30,7 @@ func (f *findings) compared(s Servers) (all []LastCompared) {
 		case i < 0:
 		case s.Compared[i].Last != nil:
 			last := *s.Compared[i].Last
-			all = append(all, LastCompared{r.Name, last.Text(), last})
+			all = append(all, LastCompared{r.Name, last.Text(len(s.Compared[i].Differences) > 0), last})
 		case r.State.Replicating && !r.Findings.Contains(health.PriorityNever):
 			f.warn(health.Finding{
 				ID: "never_compared", Server: r.Name, Effects: health.Remark, Goals: goals(health.Failover),

@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/fleet"
+	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/settings/config"
 )
@@ -46,7 +47,8 @@ func (t topology) serverBox(l fleet.Listed, session *api.Reader) box {
 		b.Facts = append(b.Facts, "Failover priority: "+l.Priority.String())
 	}
 	if l.Compared != nil {
-		b.Facts = append(b.Facts, "Rows last compared: "+l.Compared.Text())
+		differs := l.Error != "" || l.Findings.Contains(health.RowsDiffer) // a server that is down has no findings
+		b.Facts = append(b.Facts, "Rows last compared: "+l.Compared.Text(differs))
 	} else {
 		b.Facts = append(b.Facts, "Rows never compared with the source")
 	}

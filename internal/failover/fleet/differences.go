@@ -55,7 +55,7 @@ func (f *Fleet) differenceCopy(
 	return nil
 }
 
-// EndDifferences removes the differences that a rebuild of a server has ended.
+// EndDifferences removes the differences that a rebuild of a server has ended. No copy may be running.
 func (f *Fleet) EndDifferences(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
 	for _, d := range f.Now().Differences(s.UUID) {
 		if d.Recipient != s.UUID {
@@ -66,10 +66,15 @@ func (f *Fleet) EndDifferences(ctx context.Context, c mysqlctl.Conn, s mysqlctl.
 			return err
 		}
 		arrived, err := hasCopy(ctx, c, d.Rebuild, started)
-		if arrived {
-			err = f.Store.SwapDifference(ctx, d, roster.Difference{})
-		}
 		if err != nil {
+			return err
+		}
+		var rest roster.Difference
+		if !arrived { // once its binlog has expired, a restart would look like that copy
+			rest = d
+			rest.Recipient, rest.Rebuild = "", roster.Rebuild{}
+		}
+		if err := f.Store.SwapDifference(ctx, d, rest); err != nil {
 			return err
 		}
 	}

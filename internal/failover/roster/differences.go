@@ -122,9 +122,12 @@ type Comparison struct {
 	LastFull time.Time `json:"last_full,omitzero"`
 }
 
-// Text describes the comparison.
-func (c Comparison) Text() string {
+// Text describes the comparison. differs means that the server has health.RowsDiffer now.
+func (c Comparison) Text(differs bool) string {
 	result := fmt.Sprintf("%d equal, %d different, %d unverified", c.Equal, c.Different, c.Unverified)
+	if c.Different > 0 && !differs {
+		result += "; its finding has ended since"
+	}
 	scope := "all tables"
 	if !c.Full {
 		scope = "only some tables"
@@ -196,7 +199,8 @@ func (s *Store) RecordComparison(ctx context.Context, c Result, ended time.Time)
 		if last.With == "" {
 			last.With = c.Source
 		}
-		if before := now.Of(name).compared; c.Full {
+		before := now.Of(name).compared
+		if c.Full {
 			last.LastFull = ended
 		} else if before.UUID == c.Replica {
 			last.LastFull = before.LastFull
@@ -247,6 +251,7 @@ func add(all []Difference, d Difference) []Difference {
 		if old.UUID == d.UUID && old.Other == d.Other || old.UUID == d.Other && old.Other == d.UUID {
 			old.Tables, old.More, old.Found = slices.Concat(old.Tables, d.Tables), old.More || d.More, d.Found
 			d = old
+			d.Recipient, d.Rebuild = "", Rebuild{} // the rows still differ, so that rebuild has failed
 			break
 		}
 	}

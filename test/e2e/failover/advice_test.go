@@ -20,7 +20,6 @@ type advised struct {
 	unprepared
 	checked         checked
 	source, replica *mysqltest.Instance
-	backupPassword  string // a file
 }
 
 func startAdvised(t *testing.T) *advised {
@@ -34,9 +33,8 @@ func startAdvised(t *testing.T) *advised {
 		x.replica,
 	)
 	x.checked = checked{t: t, node: &rig.Node{Process: x.node}}
-	x.backupPassword = rig.PasswordFile(t, rig.Dir(t))
 	defer rig.Supervise(t, x.replica)()
-	x.succeeds(named(x.source), named(x.replica), "--yes", "--backup-password-file", x.backupPassword)
+	x.succeeds(named(x.source), named(x.replica), "--yes")
 	rig.Execute(t, x.source, "CREATE DATABASE d; CREATE TABLE d.t (id SERIAL); INSERT INTO d.t VALUES ()")
 	x.awaitHealthy()
 	return x
@@ -48,7 +46,7 @@ func (x *advised) kingbus(args ...string) (string, error) {
 		args = slices.Concat(args, x.flags, []string{"--yes"})
 	}
 	if slices.Contains(args, "compare") {
-		args = append(slices.Clone(args), "--password-file", x.backupPassword)
+		args = slices.Concat(args, x.flags[slices.Index(x.flags, "--user"):])
 	}
 	out, err := x.node.Run(args...)
 	x.Logf("kingbus %s\n%s", strings.Join(args, " "), out)
@@ -128,8 +126,8 @@ func (x *advised) crashWithMyISAM(differs bool) {
 	advice := x.checked.adviceFor(health.CrashedTables)
 	advice.First().Follow(x.kingbus, nil)
 	rig.AwaitCaughtUp(x.T, x.replica, x.source)
-	compare := advice.Choose("compare " + x.replica.Name + " --table d.order")
-	if _, err := compare.Try(x.kingbus, nil); (err != nil) != differs {
+	out, err := advice.Choose("compare "+x.replica.Name+" --table d.order").Try(x.kingbus, nil)
+	if (err != nil) != differs || strings.Contains(out, "1 different") != differs {
 		x.Fatalf("the comparison: %v", err)
 	}
 	if differs {
@@ -180,6 +178,7 @@ func (x *advised) differentRows(promoted bool) {
 	if report, _ = x.kingbus("check"); strings.Contains(report, health.RowsDiffer) {
 		x.Error("the finding outlasts the rebuild")
 	}
+	rig.Wants(x.T, report, "last compared", "has ended since")
 	advice.Choose("compare").Follow(x.kingbus, nil)
 }
 
