@@ -302,3 +302,32 @@ func TestBackupAcrossFailover(t *testing.T) {
 		})
 	}
 }
+
+// TestBackupOfDifferingReplica: a backup takes the source in place of such a replica, or else has a doubt.
+func TestBackupOfDifferingReplica(t *testing.T) {
+	rig.Declare(t)
+	t.Parallel()
+	for _, flavour := range need.More(t, nil, []mysqltest.Flavour{mysqltest.MariaDB118}) {
+		x := newNightly(t, flavour)
+		login := x.from[2:]
+		compare := slices.Concat([]string{"server", "compare", "two"}, login)
+		create := func(from string) (m backups.Manifest) {
+			x.write("INSERT INTO d.t SELECT MAX(id) + 1 FROM d.t WHERE id < 99")
+			x.awaitArchive()
+			cmd := x.command("create", slices.Concat([]string{"--json", "--from", from}, login)...)
+			cmd.Stderr = x.Output()
+			if out, err := cmd.Output(); err != nil || json.Unmarshal(out, &m) != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			return m
+		}
+		rig.Execute(t, x.two, "SET sql_log_bin = 0; INSERT INTO d.t VALUES (99)")
+		rig.Wants(t, fmt.Sprint(x.node.Run(compare...)), "two has the finding rows_differ")
+		if m := create(x.from[1]); m.Server.Name != "one" || m.Doubt != "" {
+			t.Errorf("the backup of %s has the doubt %q", m.Server.Name, m.Doubt)
+		}
+		rig.Wants(t, create(named(x.two)).Doubt, "its rows differ from those of one in d.t")
+		rig.Execute(t, x.two, "SET sql_log_bin = 0; DELETE FROM d.t WHERE id = 99")
+		rig.Wants(t, fmt.Sprint(x.node.Run(compare...)), "The finding rows_differ of two has ended")
+	}
+}
