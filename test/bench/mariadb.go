@@ -16,7 +16,7 @@ import (
 
 // This file has the two set-ups with MariaDB: kingbus, and Galera.
 
-// mariaDBProduction are the settings of docs/production-mariadb.md that launchDurable does not have.
+// mariaDBProduction are the settings of docs/mariadb.md that launchDurable does not have.
 var mariaDBProduction = []string{
 	"--slave-parallel-threads=16", "--max-connect-errors=1000000", "--read-only=ON",
 	"--rpl-semi-sync-master-enabled=ON", "--rpl-semi-sync-master-timeout=4294967295",
@@ -24,7 +24,7 @@ var mariaDBProduction = []string{
 	"--skip-slave-start", "--init-slave=/*kingbus-starts*/",
 }
 
-// startKingbusOnMariaDB makes the set-up of docs/production-mariadb.md, with the leader in the source's zone.
+// startKingbusOnMariaDB makes the set-up of docs/production.md, with the leader in the source's zone.
 func (t *trio) startKingbusOnMariaDB(ctx context.Context) error {
 	var servers errgroup.Group
 	servers.Go(func() error { return t.launchMariaDB(ctx) })

@@ -53,7 +53,7 @@ before_page() {
 		first_order=$(($(wc -l <$ledger) + 1)) other_orders=$(ask db1 "$others")
 		start_application orders
 		;;
-	production*.md) before_production ;;
+	production.md) before_production ;;
 	restart.md | restore-table.md | backup-schedule.md | outage/*) before_outage "$1" ;;
 	stages.md) before_stages ;;
 	disaster-recovery.md:*) before_disaster "${1#*:}" ;;

@@ -7,15 +7,16 @@
 #
 # DOCS_CHECK_LOG=FILE also writes the whole output to a file. DOCS_CHECK_PAGES='cluster.md accounts.md'
 # runs only these pages. Most pages need what the pages before them have created. PAGE.md:ANCHOR is one
-# section of a page. DOCS_CHECK_SECONDS=600 gives each block more time on a busy machine.
+# section of a page, and production.md@mariadb is that page with MariaDB.
+# DOCS_CHECK_SECONDS=600 gives each block more time on a busy machine.
 #
 # Each host of the pages is a set of namespaces, which end with this script. It has its own network,
 # on a bridge without other connections. Its root is an overlay on a shared Debian. dpkg installs
 # the real package of kingbus. The MySQL 9.7 servers and clients are real, too, from the cache of
-# test/kit/mysqltest. c1 has a clone of this repository in ~/kingbus. Each production page gets new
-# hosts, with MySQL 8.4 or MariaDB 11.8, and is followed by drills.md. The runbooks, restart.md,
-# restore-table.md and backup-schedule.md run on the hosts of production.md, and need only that page. stages.md
-# gets new hosts, too, for the other pages about backups, and for disaster recovery.
+# test/kit/mysqltest. c1 has a clone of this repository in ~/kingbus. production.md runs on new
+# hosts with MySQL 8.4, and on others with MariaDB 11.8. drills.md follows both.
+# The runbooks, restart.md, restore-table.md and backup-schedule.md run on those with MySQL, and need only that
+# page. stages.md gets new hosts for the other pages about backups, and for disaster recovery.
 # Four programs are replaced:
 #
 #   systemctl    runs ExecStart as the user of the unit, and restarts it as Restart says. It runs no
@@ -28,7 +29,8 @@
 # on one host after the other. SQL is sent to the MySQL server of the host. Each host must print the
 # next block of text. In this block, … stands for any text within a line, or, on a line of its own,
 # for any lines. Several blanks are equal to one. After "text until", the commands are repeated
-# until they print the text. After "text fails", they must end with an error.
+# until they print the text. After "text fails", they must end with an error. On the production page, a
+# section "### With MySQL" or "### With MariaDB" runs only with that server.
 #
 # The line <!-- check NAME --> runs the section "## NAME" of the file with the page's name in
 # test/docs/steps. These steps serve only the check: they create data, cause failures and compare results.
@@ -63,7 +65,7 @@ pages="container.md kubernetes.md install.md automation.md:cluster accounts.md r
 	disaster-recovery.md:all-servers-are-lost-too disaster-recovery.md:from-a-dump backup-encrypted.md
 	production.md restart.md outage/source-lost.md outage/dropped-table.md outage/wrong-delete.md
 	restore-table.md backup-schedule.md outage/majority-lost.md outage/commits-hang.md
-	production-mariadb.md drills.md disaster-recovery.md:from-a-dump-of-mariadb"
+	production.md@mariadb drills.md disaster-recovery.md:from-a-dump-of-mariadb"
 pages=${DOCS_CHECK_PAGES:-$(echo $pages)}
 
 # A site is a set of hosts with one kind of server.
@@ -75,13 +77,13 @@ pages_of() {
 	for name in $pages; do
 		case $name in
 		production.md | restart.md | restore-table.md | backup-schedule.md | outage/*) site=production ;;
-		*-mariadb*) site=mariadb ;;
+		*[@-]mariadb) site=mariadb ;;
 		stages.md | backup* | own-backups.md:rehearse* | own-backups.md:bring* | disaster-recovery.md:*) site=stages ;;
 		drills.md) continue ;;
 		*) site=tasks ;;
 		esac
-		[ $site != "$1" ] || echo "$name"
-		[[ $site != "$1" || $name != production*.md ]] || echo drills.md
+		[ $site != "$1" ] || echo "${name%@*}"
+		[[ $site != "$1" || $name != production.md* ]] || echo drills.md
 	done
 }
 
@@ -419,12 +421,17 @@ anchor() {
 # play FILE [ANCHOR]: runs a page, or one section. A block in a list is indented; its lines lose that
 # indentation.
 play() {
-	local text='' state='' n=0 how='' indent='' want='' only=${2:-} section='' before=$blocks
+	local text='' state='' n=0 how='' indent='' want='' only=${2:-} section='' before=$blocks skip=''
 	local page=$1 kind='' where='' commands='' line=0
 	while IFS= read -r text || [ -n "$text" ]; do
 		n=$((n + 1))
 		[[ -n $state || $text != '## '* ]] || section=$(anchor "$text")
 		[[ -z $only || $section == "$only" ]] || continue
+		if [[ $page == docs/production.md && $text == '##'* ]]; then
+			skip=''
+			[[ $text != '### With M'* || ${text,,} == "### with ${server%-*}" ]] || skip=1
+		fi
+		[ -z "$skip" ] || continue
 		[ -n "$state" ] || indent=${text%%[! ]*}
 		text=${text#"$indent"}
 		case $state:$text in

@@ -1,4 +1,4 @@
-# For check.sh: the hosts of the production pages. db1, r1 and k3 get nodes. The servers have the default settings.
+# For check.sh: the hosts of production.md. db1, r1 and k3 get nodes. The servers have the default settings.
 # db1 has data, and an application on r3 writes to it. After the drills, r1 and r3 must have each commit in its ledger.
 
 production_world() {

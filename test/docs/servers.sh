@@ -15,12 +15,14 @@ fetch_server() {
 
 # debian_programs HOST PROGRAM…: lets programs of another Debian release run with its libraries.
 debian_programs() {
-	local name=$1 program folder
+	local name=$1 program folder alias
 	shift
 	folder=/opt/mysql/usr/lib/$(basename "$(ls -d "$mysql"/usr/lib/*-linux-gnu)")
 	for program; do
-		printf '#!/bin/sh\nexec /opt/mysql/usr/lib64/ld-linux-x86-64.so.2 --library-path %s:%s/systemd /opt/mysql/usr/%s "$@"\n' \
-			"$folder" "$folder" "$program" | put "$name" "/usr/$program" 755
+		# `kingbus server options --all` runs the first server that it finds in the command line of the process.
+		[[ $server == mariadb-* && $program == sbin/* ]] && alias="--argv0 /usr/$program" || alias=''
+		printf '#!/bin/sh\nexec /opt/mysql/usr/lib64/ld-linux-x86-64.so.2 --library-path %s:%s/systemd %s /opt/mysql/usr/%s "$@"\n' \
+			"$folder" "$folder" "$alias" "$program" | put "$name" "/usr/$program" 755
 	done
 	ln -s /opt/mysql/usr/lib/mysql "/mnt/$name/usr/lib/mysql"
 }

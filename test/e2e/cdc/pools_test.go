@@ -159,7 +159,7 @@ func startPools(t *testing.T, c *rig.Cluster) *pools {
 	p.startJava("java", strings.Replace(setting("docs/production.md", `jdbc:mysql:\S+`),
 		"//", "//"+refusing(t, wire.ErServerShutdown, wire.ErServerShutdown, wire.ErConCount), 1))
 	if need.More(t, false, true) {
-		p.startJava("maria", setting("docs/production-mariadb.md", `jdbc:mariadb:\S+`))
+		p.startJava("maria", setting("docs/production.md", `jdbc:mariadb:\S+`))
 	}
 
 	db, err := sql.Open("mysql", setting("docs/production.md", `\S+@tcp\(\S+`))

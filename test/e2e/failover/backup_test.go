@@ -163,6 +163,22 @@ func (x *nightly) awaitFilterMark(want bool) {
 	})
 }
 
+// loseSelect leaves the account for backups with the privileges that 0.8.0 has given it. Only --yes completes them.
+func (x *nightly) loseSelect() {
+	const revoke = "REVOKE SELECT ON *.* FROM kingbus_backup"
+	const granted = "SELECT select_priv FROM mysql.user WHERE user = 'kingbus_backup'"
+	prepare := []string{named(x.one), named(x.two), "--backup-password-file", x.from[len(x.from)-1]}
+	rig.AwaitValue(x.T, x.two, granted, "Y")
+	x.write(revoke)
+	if out := x.succeeds(prepare...); !strings.Contains(out, "with --yes") {
+		x.Errorf("prepare does not offer the grant: %s", out)
+	}
+	rig.AwaitValue(x.T, x.two, granted, "N")
+	x.succeeds(append(prepare, "--yes")...)
+	rig.AwaitValue(x.T, x.two, granted, "Y")
+	x.write(revoke)
+}
+
 // rotateOwnPassword sets a password that the operator has already stored for the backups, as in a secret.
 func (x *nightly) rotateOwnPassword() {
 	file, u := x.from[len(x.from)-1], x.of("rotate-password")
@@ -251,6 +267,7 @@ func TestBackupAcrossFailover(t *testing.T) {
 		t.Run(string(flavour), func(t *testing.T) {
 			x := newNightly(t, flavour)
 			x.write("CREATE TABLE d.old (id INT) ENGINE = MyISAM")
+			x.loseSelect()
 			semiSync := "rpl_semi_sync_master_enabled"
 			if flavour.MariaDB() {
 				x.refusesObstacles()

@@ -40,7 +40,7 @@ const (
 		CREATE USER dba IDENTIFIED BY '` + rig.Password + `'; GRANT ALL ON *.* TO dba WITH GRANT OPTION`
 	writeNote = "INSERT INTO d.notes VALUES (1)"
 
-	// mariaSettings are those of docs/production-mariadb.md.
+	// mariaSettings are those of docs/mariadb.md.
 	mariaSettings = "--read-only=ON --rpl-semi-sync-master-enabled=ON --rpl-semi-sync-master-timeout=4294967295 " +
 		"--rpl-semi-sync-master-wait-point=AFTER_SYNC"
 )
