@@ -170,6 +170,9 @@ func (p *plan) next() string {
 		return "run the command without --dry-run, or give these files to your configuration management"
 	case p.out.ServerRestart == RestartNeeded:
 		return "the server needs a restart, which interrupts its clients: run " + again + " --restart`"
+	case p.out.NodeRestart == RestartNeeded && p.needsEachVoter():
+		return p.nextForServer() + ". The node gets its memory limit with a restart, during which its cluster would " +
+			"have no majority: when there are three voters, run " + again + " --restart-node`"
 	case p.out.NodeRestart == RestartNeeded:
 		return "the node needs a restart for its memory limit: run " + again + " --restart-node`. After that: " +
 			p.nextForServer()

@@ -417,4 +417,11 @@ func (p *plan) socketAction() string {
 }
 
 func (p *plan) restartsServer() bool { return p.RestartServer && p.out.ServerRestart == RestartNeeded }
-func (p *plan) restartsNode() bool   { return p.RestartNode && p.out.NodeRestart == RestartNeeded }
+
+func (p *plan) restartsNode() bool {
+	return p.RestartNode && p.out.NodeRestart == RestartNeeded && !p.needsEachVoter()
+}
+
+// needsEachVoter means that no wait would allow the restart of a node, as after a recovery. The rest of the run
+// must not fail for that.
+func (p *plan) needsEachVoter() bool { return p.standing.Voters == 1 || p.standing.Voters == 2 }

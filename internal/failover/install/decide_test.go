@@ -283,6 +283,10 @@ var cases = []struct {
 		}}, "!threads",
 	},
 	{"copy over the source", false, old, []change{followed, copied}, "REFUSED|--before-copy"},
+	{
+		"only voter", true, nil, []change{restart, func(f *facts) { f.RestartNode, f.standing.Voters = true, 1 }},
+		"!restart kingbus|node needed|three voters",
+	},
 	{"small machine", true, nil, []change{func(f *facts) { f.Node.Running = 1 }}, "!memory-limit|node none"},
 	{"own memory limit", true, nil, []change{func(f *facts) { f.Node.Limit = 8 }}, "!memory-limit|node none"},
 	{

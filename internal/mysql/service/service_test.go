@@ -102,7 +102,8 @@ func TestOptions(t *testing.T) {
 			binary, dir := mysqltest.Installed(t, flavour), t.TempDir()
 			for name, text := range map[string]string{
 				"real.cnf": "[mysqld]\nsync_binlog=5\nread_only\nskip_slave_start\nmax_connect_errors=1\n" +
-					"net_retry_count=1\n!includedir $DIR/d/\nback_log=11\n[client]\nback_log=12\n!include $DIR/missing\n",
+					"net_retry_count=1\n!includedir $DIR/d/\nback_log=11\n" +
+					"[client]\nback_log=12\n!include $DIR/missing\n",
 				"d/a.cnf": "[server]\nloose-sync-binlog = '6' # no\r\nskip-read_only\n" +
 					"back_log=13\nmax_allowed_packet=2M\n",
 				"d/Z.cnf": "[MYSQLD]\nsync_binlog=7\nenable-local-infile=0\nskip-skip-slave-start\n",
