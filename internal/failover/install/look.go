@@ -134,7 +134,7 @@ func (f *facts) lookAtServer(ctx context.Context) error {
 	if f.now.Running {
 		c, err := f.connect(ctx)
 		if err != nil {
-			return err
+			return fmt.Errorf("%w. While %s is stopped, the command needs no login", err, f.Unit)
 		}
 		defer func() { _ = c.Quit() }() // it has only read
 		state, err := instance.Need(ctx, mysqlctl.Over(c), instance.Settings|instance.Channels)
