@@ -33,7 +33,7 @@ func started(t *testing.T, text string, variables map[string]string, assigned ..
 func TestOptions(t *testing.T) {
 	for _, tc := range []struct{ name, file, want, named string }{
 		{"order", "b = 1\na\nloose-b = 'x#\"y'", `loose_b = "1"|loose_a|loose_b = "x#\"y"`, ""},
-		{"switches", "skip-name-resolve\nmysql_native_password=ON", `loose_skip_name_resolve|loose_mysql_native_password = "ON"`, ""},
+		{"switches", "skip-name-resolve\nsha256_password=ON", `loose_skip_name_resolve|loose_sha256_password = "ON"`, ""},
 		{
 			"plugins", "plugin_load_add=gone\nplugin-load=a.so;x=semisync_master.so\nplugin-load-add=n=b.so",
 			`loose_plugin_load_add = "a.so"|loose_plugin_load_add = "n=b.so"`, "kingbus sets it: semisync_master.so",
@@ -41,7 +41,7 @@ func TestOptions(t *testing.T) {
 		{"abbreviations", "skip-grant\nkey_buffer=1G", "", "key_buffer_size"},
 		{"named channel and cache", "a.replicate-do-db=x\nhot.key_buffer_size=1M", "", "a.replicate_do_db"},
 		{"present value", "sql_mode=ANSI", "", ""},
-		{"secret", "authentication_ldap_simple_bind_root_pwd=hidden\nfeedback_url=https://u:hidden@h", "", "--show-secrets"},
+		{"secret", "ldap_bind_pwd=hidden\nfeedback_url=https://u:hidden@h", "", "--show-secrets"},
 		{"too long", "a=" + strings.Repeat(`"`, 3001), "", "too long"},
 	} {
 		got := started(t, tc.file, map[string]string{"sql_mode": ""}).options(false)
@@ -56,7 +56,7 @@ func TestOptions(t *testing.T) {
 
 // FuzzOptions: a value reads back as it was, and cannot add a line.
 func FuzzOptions(f *testing.F) {
-	for _, value := range []string{"", " a ", `"`, `\`, `a\"#'`, "x\n[client]\n!include /etc/passwd", "\u200b", "\x00"} {
+	for _, value := range []string{"", " a ", `"`, `\`, `a\"#'`, "x\n[client]\n!include /a", "\u200b", "\x00"} {
 		f.Add(value)
 	}
 	f.Fuzz(func(t *testing.T, value string) {

@@ -59,7 +59,7 @@ func TestNeverCopied(t *testing.T) {
 
 func TestIsSecret(t *testing.T) {
 	for option, want := range map[string]bool{
-		"loose-init-connect=DO 1": true, "s3_access_key=A": true, "ldap_bind_pwd=1234": true, "x=uid=a;Password=b": true,
+		"loose-init-connect=DO 1": true, "s3_access_key=A": true, "bind_pwd=1234": true, "x=u=a;Password=b": true,
 		"init_connect=": false, "mysql_native_password=ON": false, "max_seeks_for_key=100": false,
 	} {
 		if name, value, _ := strings.Cut(option, "="); IsSecret(name, value) != want {

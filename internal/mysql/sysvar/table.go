@@ -69,31 +69,29 @@ var table = []row{
 
 	// Variables with rules of their own.
 	{is: Ignored, names: `tx_isolation binlog_row_metadata binlog_row_value_options *expire_logs_*`},
-	{is: Ignored, stays: SetByKingbus, names: `log_bin log_*_updates binlog_format binlog_row_image binlog_error_action
-		max_connect_errors persisted_globals_load`},
+	{is: Ignored, stays: SetByKingbus, names: `log_bin log_*_updates binlog_format binlog_row_image
+		binlog_error_action max_connect_errors persisted_globals_load`},
 	{is: Ignored, stays: Durability, names: `sync_binlog innodb_flush_log_at_* innodb_doublewrite* sync_*_info
 		sync_relay_log`},
 	// The identity of a server, its addresses and its files.
-	{is: Ignored, stays: OfMachine, names: `server_id server_uuid server_uid hostname version* build_id port *_port
-		*socket *_address report_* *dir *_directory innodb_directories pid_file *_key_path *ssl_ca *ssl_capath *ssl_cert
-		*ssl_key *ssl_crl* aria_log_dir_path log_bin_basename log_bin_index wsrep_node_* wsrep_provider_options
-		general_log_file slow_query_log_file log_slow_query_file log_error innodb_ft_aux_table system_time_zone`},
+	{is: Ignored, stays: OfMachine, names: `server_id server_uuid server_uid hostname version* build_id port
+		*_port *socket *_address report_* *dir *_directory innodb_directories pid_file *_key_path *ssl_ca *ssl_capath
+		*ssl_cert *ssl_key *ssl_crl* aria_log_dir_path log_bin_basename log_bin_index wsrep_node_*
+		wsrep_provider_options general_log_file slow_query_log_file log_slow_query_file log_error innodb_ft_aux_table
+		system_time_zone`},
 	// Its role and its position.
-	{
-		is:    Ignored,
-		stays: OfRole,
-		names: `read_only super_read_only gtid_* rpl_* replica_* slave_* replicate_* *relay_log*
-		clone_* init_replica init_slave skip_*_start sql_*_skip_counter wsrep_start_position event_scheduler offline_mode
-		transaction_read_only tx_read_only`,
-	},
+	{is: Ignored, stays: OfRole, names: `read_only super_read_only gtid_* rpl_* replica_* slave_* replicate_*
+		*relay_log* clone_* init_replica init_slave skip_*_start sql_*_skip_counter wsrep_start_position
+		event_scheduler offline_mode transaction_read_only tx_read_only`},
 	// Logs and measurements.
 	{is: Ignored, names: `general_log* slow_query_log* log_slow_* long_query_time log_error* log_warnings log_output
 		performance_schema* innodb_monitor_*`},
 	// Speed. A server derives many of these from its machine.
 	{is: Ignored, stays: Sized, names: `innodb_buffer_pool_* innodb_log_* innodb_redo_log_capacity innodb_flush*
 		innodb_io_* innodb_*_threads innodb_page_cleaners innodb_*_aio innodb_numa_interleave *open_files*
-		innodb_dedicated_server table_*_cache* thread_cache_size thread_pool_* host_cache_size key_buffer_size back_log
-		temptable_max_* large_page* server_memory query_cache_size aria_pagecache_buffer_size rocksdb_block_cache_size`},
+		innodb_dedicated_server table_*_cache* thread_cache_size thread_pool_* host_cache_size key_buffer_size
+		back_log temptable_max_* large_page* server_memory query_cache_size aria_pagecache_buffer_size
+		rocksdb_block_cache_size`},
 }
 
 // notPortable has the other options that are never copied. Those that are variables are compared all the same,
