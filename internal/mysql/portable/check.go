@@ -191,6 +191,7 @@ func (c *check) validate(ctx context.Context, text string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.Mysqld, "--defaults-file="+file, "--datadir="+dir, "--plugin-dir="+c.PluginDir,
+		"--secure-file-priv=", // its default directory may be missing
 		"--verbose", "--help")
 	var log strings.Builder
 	cmd.Dir, cmd.Stderr = dir, &log

@@ -44,7 +44,9 @@ func TestOptions(t *testing.T) {
 		{"secret", "ldap_bind_pwd=hidden\nfeedback_url=https://u:hidden@h", "", "--show-secrets"},
 		{"too long", "a=" + strings.Repeat(`"`, 3001), "", "too long"},
 	} {
-		got := started(t, tc.file, map[string]string{"sql_mode": ""}).options(false)
+		// As an option, MariaDB would take character_set_client for the handshake.
+		variables := map[string]string{"sql_mode": "", "character_set_client": "latin2"}
+		got := started(t, tc.file, variables, "character_set_client").options(false)
 		want := strings.TrimPrefix(tc.want+`|loose_sql_mode = ""`, "|")
 		remarks := strings.Join(got.Remarks(), "\n")
 		if strings.Join(got.Lines, "|") != want || !strings.Contains(remarks, tc.named) ||
@@ -118,7 +120,7 @@ func TestRealServers(t *testing.T) {
 			plain := stateOf(t, db)
 			restartWith(t, db, site+more)
 			execAll(t, db, "SET GLOBAL tmp_table_size = 33554432, GLOBAL max_heap_table_size = 33554432, "+
-				"GLOBAL optimizer_switch = 'semijoin=off', GLOBAL character_set_client = latin2")
+				"GLOBAL optimizer_switch = 'semijoin=off'")
 			source := stateOf(t, db)
 			if (source.Variables[sysvar.Handshake] == "OFF") != flavour.MariaDB() ||
 				plain.Variables[sysvar.Handshake] != "ON" {

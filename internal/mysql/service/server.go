@@ -39,8 +39,9 @@ type Server struct {
 // New asks the binary of a server about itself.
 func New(ctx context.Context, c Command) (*Server, error) {
 	s := &Server{Command: c}
-	// With a real data directory, even the help would open files there.
-	help, err := s.run(ctx, "--no-defaults", "--datadir=/nonexistent/kingbus", "--verbose", "--help")
+	// With a real data directory, even the help would open files there. It fails without the directory for exports.
+	help, err := s.run(ctx, "--no-defaults", "--datadir=/nonexistent/kingbus", "--secure-file-priv=", "--verbose",
+		"--help")
 	if err != nil {
 		return nil, err
 	}
