@@ -82,7 +82,8 @@ func Check(ctx context.Context, text string, r Replica) (Checked, error) {
 		if secret {
 			masked[l.Number-1] = "# " + l.Name + " has a secret, which is not shown"
 		}
-		if c.option(o, secret); secret || len(c.obstacles) > found {
+		c.option(o, secret)
+		if secret || len(c.obstacles) > found {
 			harmless[l.Number-1] = ""
 		} else {
 			c.given[o.Variable] = o
@@ -216,7 +217,8 @@ func (c *check) validate(ctx context.Context, text string) (string, error) {
 			unknown = append(unknown, name)
 		}
 	}
-	if slices.Sort(unknown); len(unknown) > 0 {
+	slices.Sort(unknown)
+	if len(unknown) > 0 {
 		c.Warnings = append(
 			c.Warnings,
 			"this server ignores these options, unless a plugin or a component in its data "+
