@@ -40,6 +40,9 @@ type Options struct {
 // Options reads the options. planned has the texts of files that are not written yet, by their paths.
 func (s *Server) Options(ctx context.Context, planned map[string]string) (*Options, error) {
 	selection := slices.DeleteFunc(slices.Clone(s.Args), func(arg string) bool { return !selectsFiles(arg) })
+	if slices.Contains(selection, "--no-defaults") { // MySQL would then ignore --print-defaults, and start
+		selection = []string{"--defaults-file=" + os.DevNull}
+	}
 	printed, err := s.run(ctx, append(selection, "--print-defaults")...)
 	files := optionfile.Server{Groups: s.Groups, Planned: planned}
 	for _, path := range s.Files {
