@@ -201,12 +201,13 @@ func (p *plan) hasRole(ctx context.Context) error {
 	if err == nil {
 		err = p.lookAtCluster(ctx)
 	}
+	replicates := p.state.Replicating || !p.state.ReadOnly && state.Channel.Own() // also after a handover
 	switch {
 	case err != nil:
 		return err
 	case !p.state.ReadOnly && state.ReadOnly && (p.standing.source || p.Cluster == nil):
 		return errors.New("kingbus has not made the source writable after its restart: see `kingbus status`")
-	case p.state.Replicating && state.ReadOnly && (!state.Replicating || p.now.MariaDB && state.SemiSync):
+	case replicates && state.ReadOnly && (!state.Replicating || p.now.MariaDB && state.SemiSync):
 		return errors.New("the replica does not replicate after its restart: see `kingbus server list`")
 	}
 	return nil
