@@ -64,8 +64,11 @@ func (m *newMachine) steps(r RecoveredArchive, lost recovery.Site, maria bool) (
 	if r.NewSource != "" {
 		add("Follow the new source", here, m.Command("source start"))
 	}
-	add("Add the other nodes, each with kingbus installed and access to the archive", here,
-		m.Command("node token")+" | ssh MACHINE "+cli.JoinLine(net.JoinHostPort(here, port)))
+	join := "Add each other node, a MACHINE with kingbus and access to the archive"
+	if r.restores() && lost.Managed {
+		join += ". The steps below expect one beside each server"
+	}
+	add(join, here, m.Command("node token")+" | ssh MACHINE "+cli.JoinLine(net.JoinHostPort(here, port)))
 	switch {
 	case !lost.Managed:
 	case r.restores():
@@ -75,7 +78,7 @@ func (m *newMachine) steps(r RecoveredArchive, lost recovery.Site, maria bool) (
 	case m.cfg.Reads.User != "":
 		add("Set the new password for forwarded reads. DBA is your administrator", here, site.prepare(lost.Replicas))
 	}
-	add("Check the result", here, m.Command("check"))
+	add("Check the result", here, m.Command("check --alike"))
 	return steps
 }
 
@@ -134,6 +137,10 @@ func (s siteSteps) prepare(replicas []mysqlctl.Server, flags ...string) string {
 func (s siteSteps) rebuildReplicas() {
 	const backup = "--backup-password-file backup.pw"
 	var names []string
+	if s.maria { // its settings that block writes need a cluster that manages it
+		s.add("Prepare the source. DBA is your administrator", s.here, s.prepare(nil, backup))
+		s.add("Complete its settings", s.source.Host, "kingbus server install --restart")
+	}
 	for _, r := range s.replicas {
 		names = append(names, r.Name)
 		install := "kingbus server options --all --show-secrets | ssh " + input.Shell(r.Host) +
@@ -146,16 +153,14 @@ func (s siteSteps) rebuildReplicas() {
 		}
 		s.add("Give the empty replica "+r.Name+" the settings of the source", s.source.Host, install+" --restart")
 		s.add("Create your administrator there, with the PASSWORD that it has at the source", r.Host,
-			`mysql -e "CREATE USER DBA IDENTIFIED BY 'PASSWORD' REQUIRE SSL; GRANT ALL ON *.* TO DBA WITH GRANT OPTION"`)
+			`mysql <<< "SET sql_log_bin = 0; CREATE USER DBA IDENTIFIED BY 'PASSWORD' REQUIRE SSL; `+
+				`GRANT ALL ON *.* TO DBA WITH GRANT OPTION"`)
 	}
 	s.add("Prepare the servers. DBA is your administrator", s.here, s.prepare(s.replicas, backup))
-	if s.maria {
-		s.add("Let the source start read-only from now on", s.source.Host, "kingbus server install --restart")
-	}
 	from := strings.Join(append(names, cmp.Or(s.source.Name, s.source.Host)), ",")
 	var commands []string
 	for i, server := range append([]mysqlctl.Server{s.source}, s.replicas...) {
-		schedule := "kingbus backup schedule --from " + input.Shell(from)
+		schedule := "kingbus backup schedule --compare --from " + input.Shell(from)
 		if i == len(s.replicas) {
 			schedule += " --now"
 		}
@@ -165,7 +170,7 @@ func (s siteSteps) rebuildReplicas() {
 			commands = append(commands, "ssh "+input.Shell(server.Host)+" "+schedule+" --password-file - < backup.pw")
 		}
 	}
-	s.add("Schedule the nightly backups, and make one now", s.here, commands...)
+	s.add("Schedule the nightly backup and the weekly comparison, and make a backup now", s.here, commands...)
 }
 
 // text returns what the operator reads after the recovery.
