@@ -30,7 +30,7 @@ func (m *newMachine) changes(lost recovery.Site, serversLost bool) []string {
 	}
 	ca := "The CA is new. Give ca.pem to each replica, CDC tool and monitor that verifies the nodes' certificates"
 	if len(clients) > 0 {
-		ca += ". These have read the binlog, and need it if they verify: " + strings.Join(clients, ", ")
+		ca += ". The archive knows these clients, but not whether they verify: " + strings.Join(clients, ", ")
 	}
 	passwords := "The password of " + cli.BackupUser + " is not in the archive."
 	if user := m.cfg.Reads.User; user != "" {
@@ -39,7 +39,8 @@ func (m *newMachine) changes(lost recovery.Site, serversLost bool) []string {
 	return []string{
 		ca + ".",
 		"admin-token, admin-read-token and peer-secret are new, so update Prometheus and scripts. Named tokens stay.",
-		passwords + " `kingbus server prepare --reset-passwords` sets new ones. All other passwords stay.",
+		passwords + " All other passwords stay. To replace a lost one, give --reset-passwords to " +
+			"`kingbus server prepare`.",
 	}
 }
 
@@ -109,12 +110,14 @@ func (s siteSteps) restore() string {
 }
 
 func (s siteSteps) restoreSource() {
-	restore := s.restore()
+	restore, purpose := s.restore(), "Unless the source still has its data, restore it, and give it the settings "+
+		"that the backup has saved. The paths and the unit are Debian's. --bind-address opens a server that listens "+
+		"only on loopback"
 	if s.source.Host != s.here || s.m.Machine.Settings != s.m.Process.Settings { // no settings there name the archive
 		restore += " --archive " + input.Shell(s.m.cfg.Archive.URL) + " --archive-identity-file archive.key"
+		purpose += ". That machine needs the archive and its key"
 	}
-	s.add("Restore the source, and give it the settings that the backup has saved. The paths and the unit are Debian's",
-		s.source.Host, s.clear(), restore,
+	s.add(purpose, s.source.Host, s.clear(), restore,
 		"kingbus server install --options /var/lib/mysql/kingbus-options.cnf --bind-address 0.0.0.0 --restart")
 }
 
@@ -146,7 +149,7 @@ func (s siteSteps) rebuildReplicas() {
 		install := "kingbus server options --all --show-secrets | ssh " + input.Shell(r.Host) +
 			" kingbus server install --options - --bind-address 0.0.0.0"
 		if s.maria {
-			s.add("Make room on the replica "+r.Name, r.Host, s.clear())
+			s.add("Unless the replica "+r.Name+" still has its data, make room for a copy", r.Host, s.clear())
 			s.add("Give it the settings of the source", s.source.Host, install+" --before-copy --restart-node")
 			s.add("Restore its data", r.Host, s.restore()+" --replica")
 			continue
