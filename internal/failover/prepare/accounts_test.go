@@ -29,3 +29,22 @@ func TestNewPassword(t *testing.T) {
 		t.Errorf("without a peer secret, the password is always %q", random)
 	}
 }
+
+// TestMayReset: --reset-passwords must not lock the nodes out of a server that they use.
+func TestMayReset(t *testing.T) {
+	for _, c := range []struct {
+		user                     string
+		managed, connected, want bool
+	}{
+		{"kingbus", false, false, true},
+		{"kingbus", true, false, false},
+		{"kingbus", false, true, false},
+		{"kingbus_backup", true, true, true},
+	} {
+		p := pair()
+		p.view.User, p.view.Connected, p.source().managed = "kingbus", c.connected, c.managed
+		if got := p.mayReset(p.source(), account{Login: Login{User: c.user}}); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}
