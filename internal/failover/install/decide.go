@@ -167,7 +167,8 @@ func (p *plan) mariaLines(isNew bool) (lines []string) {
 	if logBin, set := p.now.Last("log_bin"); !set || logBin.Setting == "OFF" && p.running("log_bin") != "ON" {
 		lines = append(lines, "log_bin = "+filepath.Base(cmp.Or(p.running("log_bin_basename"), "binlog")))
 	}
-	if id, _ := p.now.Last("server_id"); p.BeforeCopy && !p.isOurs(id) && !p.standing.managed() {
+	id, _ := p.now.Last("server_id")
+	if (p.BeforeCopy || p.isRestored()) && !p.isOurs(id) && !p.standing.managed() {
 		lines = append(lines, fmt.Sprint("server_id = ", p.serverID))
 	}
 	_, hasThreads := p.now.Last("slave_parallel_threads") // the first run before a copy may not know the domains
@@ -187,6 +188,12 @@ func (p *plan) mariaLines(isNew bool) (lines []string) {
 		}
 	}
 	return lines
+}
+
+// isRestored reports whether the server replaces a lost source: the cluster has a binlog, and its source has none.
+// With the former server_id, it would reuse the GTIDs of transactions that had not reached the archive.
+func (p *plan) isRestored() bool {
+	return p.standing.source && !p.standing.Executed.IsEmpty() && p.running("log_bin") == "OFF"
 }
 
 // warnUnless warns if an earlier set-up has chosen a different value from that of a line.

@@ -137,6 +137,11 @@ func followed(f *facts) {
 	f.state.ReadOnly = false
 }
 
+func restored(f *facts) {
+	f.standing.source, f.state.Variables["log_bin"] = true, "OFF"
+	f.standing.Executed, _ = gtid.ParseAnySet("0-1-90")
+}
+
 func waiting(leaderStarts bool) change {
 	return func(f *facts) { f.files[f.in(pendingFile)] = machine.File{Text: startText(leaderStarts)} }
 }
@@ -183,6 +188,7 @@ var cases = []struct {
 		"key.pem: # a new|cnf: log_bin = binlog|threads = 16|pending: read_only|pending: skip_slave_start|" +
 			"!start.cnf|!server_id|!handover|!announce|restart db|pending true",
 	},
+	{"restored source", false, nil, []change{restored}, "zz-kingbus.cnf: server_id = 77"},
 	{"existing binlog", false, files{ownFile: "log-bin=/log/x"}, nil, "!log_bin"},
 	{"disabled binlog", false, files{ownFile: "log-bin=x\nskip-log-bin"}, nil, "log_bin = binlog"},
 	{"own certificate", false, files{ownFile: "ssl-cert=/c.pem"}, []change{managed}, "!ssl_|!.pem|!announce"},

@@ -55,6 +55,12 @@ func (m *newMachine) steps(r RecoveredArchive, lost recovery.Site, maria bool) (
 	if !r.Machine.Started {
 		add("Start the node", here, cli.StartCommand(m.Machine))
 	}
+	// The nodes come first, because `kingbus server install` restarts one only while the others keep a majority.
+	join := "Add each other node, a MACHINE with kingbus and access to the archive"
+	if r.restores() && lost.Managed {
+		join += ". The steps below expect one beside each server"
+	}
+	add(join, here, m.Command("node token")+" | ssh MACHINE "+cli.JoinLine(net.JoinHostPort(here, port)))
 	site := siteSteps{m: m, here: here, source: lost.Source, replicas: lost.Replicas, maria: maria, add: add}
 	if r.restores() {
 		site.restoreSource()
@@ -65,11 +71,6 @@ func (m *newMachine) steps(r RecoveredArchive, lost recovery.Site, maria bool) (
 	if r.NewSource != "" {
 		add("Follow the new source", here, m.Command("source start"))
 	}
-	join := "Add each other node, a MACHINE with kingbus and access to the archive"
-	if r.restores() && lost.Managed {
-		join += ". The steps below expect one beside each server"
-	}
-	add(join, here, m.Command("node token")+" | ssh MACHINE "+cli.JoinLine(net.JoinHostPort(here, port)))
 	switch {
 	case !lost.Managed:
 	case r.restores():
