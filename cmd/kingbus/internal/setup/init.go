@@ -306,8 +306,16 @@ func (in *initializer) next(cfg *config.Config) []nextStep {
 			"Add two more machines. Install kingbus on each, and run this here",
 			in.Command("node token") + " | ssh MACHINE " + cli.JoinLine(net.JoinHostPort(host, port)),
 		},
-		{"Then prepare the MySQL servers, the source first", in.Command("server prepare HOST…")},
 	}
+	if in.production {
+		steps = append(steps, nextStep{
+			"Run this on each database machine. docs/production.md has its flags for a replica, and for MariaDB",
+			in.Command("server install"),
+		})
+	}
+	steps = append(steps, nextStep{
+		"Then prepare the MySQL servers, the source first", in.Command("server prepare HOST…"),
+	})
 	if cfg.DataKey.Given() {
 		steps[0].Purpose += ", with the machine's --data-key-file or --data-key-command"
 	}

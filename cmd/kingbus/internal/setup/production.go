@@ -109,5 +109,5 @@ func chosenText(chosen map[string]string) string {
 			text += fmt.Sprintf("\n  %-18s  %-12s  %s", c.flag, value, c.meaning)
 		}
 	}
-	return text + "\nNo finding is accepted. `kingbus check` shows the decisions that are left to you."
+	return text + "\nNo finding is accepted. At the end, `kingbus check --alike` shows what you have to decide."
 }
