@@ -16,7 +16,8 @@
 # test/kit/mysqltest. c1 has a clone of this repository in ~/kingbus. production.md runs on new
 # hosts with MySQL 8.4, and on others with MariaDB 11.8. drills.md follows both.
 # The runbooks, restart.md, restore-table.md and backup-schedule.md run on those with MySQL, and need only that
-# page. stages.md gets new hosts for the other pages about backups, and for disaster recovery.
+# page. stages.md gets new hosts for the other pages about backups, and for disaster recovery. The loss of
+# all machines has its own hosts for each server, which production.md sets up first.
 # Four programs are replaced:
 #
 #   systemctl    runs ExecStart as the user of the unit, and restarts it as Restart says. It runs no
@@ -62,26 +63,31 @@ pages="container.md kubernetes.md install.md automation.md:cluster accounts.md r
 	cdc.md cdc/debezium.md cdc/flink-cdc.md cdc/canal.md cdc/maxwell.md cdc/libraries.md failover.md
 	stages.md backup.md own-backups.md:rehearse-a-restore
 	own-backups.md:bring-back-a-dropped-table disaster-recovery.md:all-nodes-are-lost
-	disaster-recovery.md:all-servers-are-lost-too disaster-recovery.md:from-a-dump backup-encrypted.md
+	disaster-recovery.md:from-a-dump backup-encrypted.md
 	production.md restart.md outage/source-lost.md outage/dropped-table.md outage/wrong-delete.md
 	restore-table.md backup-schedule.md outage/majority-lost.md outage/commits-hang.md
-	production.md@mariadb drills.md disaster-recovery.md:from-a-dump-of-mariadb"
+	production.md@mariadb drills.md disaster-recovery.md:from-a-dump-of-mariadb
+	disaster-recovery.md:all-servers-are-lost-too disaster-recovery.md:all-servers-are-lost-too@mariadb"
 pages=${DOCS_CHECK_PAGES:-$(echo $pages)}
 
 # A site is a set of hosts with one kind of server.
-declare -A server_of=([tasks]=mysql-9.7 [stages]=mysql-8.4 [production]=mysql-8.4 [mariadb]=mariadb-11.8)
+declare -A server_of=([tasks]=mysql-9.7 [stages]=mysql-8.4 [production]=mysql-8.4 [mariadb]=mariadb-11.8
+	[disaster]=mysql-8.4 [disaster-mariadb]=mariadb-11.8)
 
 # pages_of SITE prints the pages that run there.
 pages_of() {
 	local name site
 	for name in $pages; do
 		case $name in
+		*:all-servers-are-lost-too) site=disaster ;;
+		*:all-servers-are-lost-too@mariadb) site=disaster-mariadb ;;
 		production.md | restart.md | restore-table.md | backup-schedule.md | outage/*) site=production ;;
 		*[@-]mariadb) site=mariadb ;;
 		stages.md | backup* | own-backups.md:rehearse* | own-backups.md:bring* | disaster-recovery.md:*) site=stages ;;
 		drills.md) continue ;;
 		*) site=tasks ;;
 		esac
+		[[ $site != "$1" || $site != disaster* ]] || echo production.md
 		[ $site != "$1" ] || echo "${name%@*}"
 		[[ $site != "$1" || $name != production.md* ]] || echo drills.md
 	done
@@ -111,7 +117,7 @@ if [ "${1:-}" != inside ]; then
 		test/cdc/build.sh bin/cdc
 		modules
 	fi
-	for site in tasks stages production mariadb; do
+	for site in tasks stages production mariadb disaster disaster-mariadb; do
 		[ -n "$(pages_of $site)" ] || continue
 		fetch_server "${server_of[$site]}"
 		# The first process of the new PID namespace: with it, everything that was started ends.
@@ -314,6 +320,7 @@ world() {
 	case $site in
 	tasks) tasks_world ;;
 	stages) stages_world ;;
+	disaster*) disaster_world ;;
 	*) production_world ;;
 	esac
 }
@@ -337,7 +344,7 @@ tasks_world() {
 # run KIND HOST TEXT: runs a block of commands.
 run() {
 	local typed=''
-	[ "$site" != stages ] || typed=$(answers "$3")
+	[[ $site != stages && ${page:-} != docs/disaster-recovery.md ]] || typed=$(answers "$3")
 	case $1:$typed in
 	sh:?*) run sh "$2" "$(at_terminal "$2" "$3" "$typed")" ;;
 	sh:*) timeout "${DOCS_CHECK_SECONDS:-120}" bash -c "$(declare -f on); on \"\$@\"" sh "$2" bash -lec "$3" ;;

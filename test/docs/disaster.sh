@@ -47,6 +47,7 @@ lose_machines() {
 	for host in db1 r1 k3; do
 		on $host dpkg --purge kingbus >>/mnt/log 2>&1
 		find "/mnt/$host"/{etc,root,run/units} -mindepth 1 -delete
+		rm -rf "/mnt/$host/var/lib/mysql.old"
 		cp -a "/mnt/new/$host/." "/mnt/$host/"
 		on $host sh -c 'dpkg --install kingbus_*.deb' >>/mnt/log
 	done
@@ -90,6 +91,7 @@ is_source() { [[ $(on k3 kingbus source show) == *"$1:3306"* && $(ask "$1" 'SELE
 after_drill() {
 	local host
 	run_printed
+	[[ $site != *mariadb || $(ask db1 'SELECT @@server_id') != 1 ]] || fail "$page: db1 has its former server_id"
 	commit db1
 	await 'the servers differ' same_payments
 	has_ledger db1 || fail "$page: db1 lacks these confirmed commits"
