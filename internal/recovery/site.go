@@ -26,7 +26,8 @@ type Site struct {
 
 // SiteOf describes the site of a lost cluster. host and port name the new source, unless host is "".
 func SiteOf(lost meta.Settings, host string, port uint16) Site {
-	if source, _ := follow.Decode(lost.Values[follow.Key]); host == "" { // the result is only advice
+	if host == "" {
+		source, _ := follow.Decode(lost.Values[follow.Key]) // the result is only advice
 		host, port = source.Host, source.Port
 	}
 	site := Site{Source: mysqlctl.Server{Host: host, Port: port}}

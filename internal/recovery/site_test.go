@@ -24,7 +24,8 @@ func TestSite(t *testing.T) {
 	}
 	for source, replica := range map[string]string{"": "db1", "db1": "r1"} {
 		site := SiteOf(lost, source, 3306)
-		if len(site.Replicas) != 1 || site.Replicas[0].Name != replica || !slices.Equal(site.Accounts, []string{"cdc@%"}) {
+		if len(site.Replicas) != 1 || site.Replicas[0].Name != replica ||
+			!slices.Equal(site.Accounts, []string{"cdc@%"}) {
 			t.Errorf("with the new source %q: %+v", source, site)
 		}
 	}

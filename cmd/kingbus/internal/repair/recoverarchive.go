@@ -367,7 +367,10 @@ func (r RecoveredArchive) sourceSteps() (steps []string) {
 	switch {
 	case r.hasPassword:
 	case r.Machine != nil:
-		steps = append(steps, "Give the login for that server: `kingbus source change --user USER --password-file FILE`.")
+		steps = append(
+			steps,
+			"Give the login for that server: `kingbus source change --user USER --password-file FILE`.",
+		)
 	default:
 		steps = append(steps, "Unless that server is the --source in the settings of the node, give the "+
 			"password for it: `kingbus source change --password-file FILE`.")

@@ -178,7 +178,8 @@ func (m *newMachine) plan(from config.Archive, found recovery.Archived) (*NewMac
 		delete(m.bundle.Files, "reads-password-file")
 	}
 	key, _, err := from.ReadIdentities()
-	if m.bundle.Files["archive-identity-file"] = []byte(key + "\n"); key == "" {
+	m.bundle.Files["archive-identity-file"] = []byte(key + "\n")
+	if key == "" { // the archive is not encrypted
 		delete(m.bundle.Files, "archive-identity-file")
 	}
 	m.bundle.Environment = enroll.BucketLogin(from.URL, os.Getenv)

@@ -76,7 +76,10 @@ func (m *newMachine) steps(r RecoveredArchive, lost recovery.Site, maria bool) (
 	case r.restores():
 		site.rebuildReplicas()
 	case r.NewSource != "":
-		add("Prepare the servers again, as in docs/production.md. Add --reset-passwords to `kingbus server prepare`", "")
+		add(
+			"Prepare the servers again, as in docs/production.md. Add --reset-passwords to `kingbus server prepare`",
+			"",
+		)
 	case m.cfg.Reads.User != "":
 		add("Set the new password for forwarded reads. DBA is your administrator", here, site.prepare(lost.Replicas))
 	}
