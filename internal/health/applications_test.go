@@ -153,11 +153,11 @@ func TestMariaRole(t *testing.T) {
 // TestAuditedReaders: a login audit concerns the accounts for reads and backups, although the link is exempt.
 func TestAuditedReaders(t *testing.T) {
 	for _, c := range []struct{ statement, reads, exists, want string }{
-		{"CALL", "reads", backupUser, "login of reads and kingbus_backup."},
-		{"CALL", "", backupUser, "login of kingbus_backup."},
+		{"CALL", "reads", BackupUser, "login of reads and kingbus_backup."},
+		{"CALL", "", BackupUser, "login of kingbus_backup."},
 		{"CALL", "reads", "shop", "login of reads."},
 		{"CALL", "", "shop", ""},
-		{"SET", "reads", backupUser, ""},
+		{"SET", "reads", BackupUser, ""},
 	} {
 		s := newSite(false)
 		s.Own, s.it.Users = []string{"link", c.reads}, []instancetest.User{{Name: c.exists, Host: "%"}}

@@ -45,16 +45,16 @@ func initConnect(c *Case) Findings {
 	return Findings{f}
 }
 
-// backupUser is the default user for backups. The nodes do not know of another one.
-const backupUser = "kingbus_backup"
+// BackupUser is the default user for backups. The nodes do not know of another one.
+const BackupUser = "kingbus_backup"
 
 // readers returns the users for reads and backups, other than the user that has read the state.
 func (c *Case) readers() (users []string) {
 	if len(c.Own) > 0 {
 		users = slices.Clone(c.Own[1:])
 	}
-	if len(c.Users.Named(backupUser)) > 0 {
-		users = append(users, backupUser)
+	if len(c.Users.Named(BackupUser)) > 0 {
+		users = append(users, BackupUser)
 	}
 	return slices.DeleteFunc(users, func(user string) bool {
 		return user == "" || strings.HasPrefix(c.Account, instance.Literal(user)+"@")

@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/logins"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
@@ -178,7 +179,7 @@ func (a *Applications) Inspect(ctx context.Context) *check.Applications {
 // withoutOwn removes the sessions that have an account of kingbus.
 func (a *Applications) withoutOwn(all []instance.Origin) []instance.Origin {
 	managed, _ := a.Fleet.Source()
-	own := []string{a.Following.Load().Source.User, managed.User, a.Settings.Reads.User}
+	own := []string{a.Following.Load().Source.User, managed.User, a.Settings.Reads.User, health.BackupUser}
 	own = append(own, a.Users.Table().ReadsUsers()...)
 	return slices.DeleteFunc(all, func(s instance.Origin) bool { return s.User != "" && slices.Contains(own, s.User) })
 }

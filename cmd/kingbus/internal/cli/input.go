@@ -12,10 +12,11 @@ import (
 	"kingbus/internal/base/input"
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
 )
 
 // BackupUser is the default name of the account that copies a server.
-const BackupUser = "kingbus_backup"
+const BackupUser = health.BackupUser
 
 // ParseServer returns a copy of login for [NAME=]HOST[:PORT].
 func ParseServer(arg string, login mysqlctl.Server) (s mysqlctl.Server, err error) {
