@@ -14,7 +14,7 @@ type Variable struct {
 
 const (
 	// Quotes count only at the start of a value, or after other quotes. A missing closing quote ends with the file.
-	quoted   = `[ \t]*(?:'([^']*)(?:'|\z)|"((?:[^"\\]|\\.)*)(?:"|\z))`
+	quoted   = `[ \t]*(?:'([^']*)(?:'|\z)|"((?:[^"\\]|\\.)*)(?:"|\\?\z))`
 	unquoted = `(?:[^\\\r\n]|\\.)*`
 )
 

@@ -36,6 +36,7 @@ func FuzzVariables(f *testing.F) {
 	for text := range environments {
 		f.Add(text)
 	}
+	f.Add("0=\"\nA=\\")
 	f.Fuzz(func(t *testing.T, text string) {
 		all := Variables(text)
 		if !utf8.ValidString(text) {

@@ -57,8 +57,8 @@ type ScheduledFile struct {
 	Text string `json:"text,omitempty"`
 }
 
-const backupScheduleHelp = `Set up the systemd timer that makes and tests a backup each night at 03:00. Run the command as
-root on each database machine. The machines agree on one backup each night.
+const backupScheduleHelp = `Set up the systemd timer that makes and tests a backup each night at 03:00. Run the
+command as root on each database machine. The machines agree on one backup each night.
 
 It takes the archive and its key from the node on this machine. It copies the key and the password
 of the backup's account into /etc/kingbus-backup, writes the settings of the service there, lets
@@ -173,8 +173,10 @@ func (s *schedule) planUnits(ctx context.Context) error {
 	}
 	for _, unit := range units {
 		if !has(unit, loaded) {
-			return fmt.Errorf("systemd has not loaded %s: install the package of kingbus, or run `systemctl unmask %[1]s`",
-				unit)
+			return fmt.Errorf(
+				"systemd has not loaded %s: install the package of kingbus, or run `systemctl unmask %[1]s`",
+				unit,
+			)
 		}
 	}
 	if s.compare && !has(compareService, enabled) && !s.noEnable {

@@ -183,7 +183,14 @@ func TestScheduleObstacles(t *testing.T) {
 		"systemd hides":         func(x *scheduling, _ *schedule) { x.archive.URL = "file:///home/archive" },
 		"Leave out --compare":   func(x *scheduling, _ *schedule) { x.enabled = nil },
 	} {
-		x, s := newScheduling(t, "file:///srv/archive"), schedule{from: []string{"r1"}, passwordFile: "-", compare: true}
+		x, s := newScheduling(
+			t,
+			"file:///srv/archive",
+		), schedule{
+			from:         []string{"r1"},
+			passwordFile: "-",
+			compare:      true,
+		}
 		change(x, &s)
 		before := x.files()
 		_, _, err := x.run(s, false)

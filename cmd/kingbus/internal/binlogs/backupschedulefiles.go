@@ -220,7 +220,11 @@ func (s *schedule) groupFor(dir string) (string, error) {
 	case shared && gid != 0 && gid != s.mysql.GID:
 		group, err := user.LookupGroupId(strconv.Itoa(gid))
 		if err != nil {
-			return "", fmt.Errorf("this machine lacks the group of %s: run `groupadd --gid %d kingbus-archive`", dir, gid)
+			return "", fmt.Errorf(
+				"this machine lacks the group of %s: run `groupadd --gid %d kingbus-archive`",
+				dir,
+				gid,
+			)
 		}
 		return group.Name, nil
 	case shared, mode&0o007 == 0o007, int(owner.Uid) == s.mysql.UID: // with an ACL, the group's bits are its mask
