@@ -3,7 +3,7 @@
 # shellcheck disable=SC2154 # site.sh and life.sh share their variables
 
 is_preparing() { on db1 pgrep --full '^[^ ]*kingbus server prepare'; }
-is_restarting() { has_reached 'Restart the server' && [ "$(property "$1" kingbus-restart ActiveState)" = active ]; }
+is_restarting() { has_reached 'kingbus server install' && [ "$(property "$1" kingbus-restart ActiveState)" = active ]; }
 is_copying() { [ -e /mnt/r1/etc/kingbus/unfinished-copy ]; }
 has_start_settings() { [ -e /mnt/db1/etc/mysql/mariadb.conf.d/zz-kingbus-start.cnf ]; }
 has_restarted() { [ "$(sql db1 'SELECT @@log_bin')" = 1 ]; }

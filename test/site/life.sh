@@ -58,10 +58,35 @@ begin() {
 first_run=(setup -e kingbus_first_source=db1 -e kingbus_restart_source=true)
 [ "$server" = mariadb ] || first_run[-1]=kingbus_confirm_gtids=true
 
+# is_complete checks the units of both servers. Only a site that this version has begun compares its servers each week.
+is_complete() {
+	local name weekly=enabled
+	[ ! -e "$packages/old.deb" ] || weekly=disabled
+	for name in db1 r1; do
+		prints active property $name "kingbus-handover@$server" ActiveState
+		prints active property $name kingbus-backup.timer ActiveState
+		prints $weekly property $name kingbus-compare UnitFileState
+	done
+}
+
 set_up_with_mistakes() {
 	give_past
 	refused 'Did you mean kingbus_port? If a name is your own' "${first_run[@]}" -e kingbus_ports=1
+	[ "$server" = mysql ] || refuse_override # MySQL persists these values, which overrides all files
 	set_up
+	sed 's/^/  the application sees /' behaviour
+}
+
+# The end of my.cnf wins over the files of kingbus, and would turn the syncs off at the next restart.
+refuse_override() {
+	local file=/mnt/db1/etc/mysql/mariadb.cnf line started
+	line=$(($(wc -l <$file) + 1)) started=$(property db1 mariadb InvocationID)
+	printf '%s\n' 'sync_binlog = 0' 'innodb_flush_log_at_trx_commit = 2' 'binlog_format = MIXED' >>$file
+	! try_play "${first_run[@]}" || fail "the playbook has passed although my.cnf turns the syncs off"
+	grep --only-matching "fatal: .db1.*cnf:$line.*" play.log || fail "$(tail -30 play.log)"
+	prints "$started" property db1 mariadb InvocationID
+	prints '' on db1 find /etc/mysql -name '*kingbus*'
+	sed -i "$line,\$d" $file
 }
 
 set_up() {
@@ -71,12 +96,15 @@ set_up() {
 	behave_alike
 	await jobs_have_run
 	await grep -q 'notifications arrive here' notifications
+	is_complete
 	echo 'kingbus_ports: [80]' >group_vars/kingbus_nodes.yml # from now on, a similar name must not stop a playbook
 }
 
+# advice WORDS prints the first command in the playbook's error that begins with these words.
+advice() { grep '^fatal' play.log | grep --only-matching --max-count 1 "$1[^\`]*" | head -1; }
+
 # An existing replica keeps its settings, so the playbook stops, and the operator follows its advice.
 set_up_with_replica() {
-	local advice
 	give_replica
 	interrupt 'during the restart of the replica' is_restarting r1
 	await prints inactive property r1 kingbus-restart ActiveState
@@ -87,10 +115,8 @@ set_up_with_replica() {
 		on $name test -e /etc/mysql/mariadb.conf.d/zz-kingbus-start.cnf
 		on $name test ! -e /etc/systemd/system/mariadb.service.d/kingbus-handover.conf
 	done
-	advice=$(grep --only-matching 'kingbus server options --[^`]*' play.log)
-	on k3 sh -c "$advice --show-secrets --password-file -" <<<dba-secret | put r1 /etc/mysql/mariadb.conf.d/zz-kingbus-source.cnf
+	run db1 "$(advice 'kingbus server options') | ssh r1 $(advice 'kingbus server install')"
 	prints '*Yes?Yes*' sql r1 'SHOW SLAVE STATUS'
-	run r1 'systemctl restart mariadb; mysql --execute "START SLAVE"'
 	set_up
 }
 
@@ -103,12 +129,13 @@ has_finding() { [[ $(on k3 kingbus check) == *"$1"* ]]; }
 
 # refuse_difference gives the replica another time zone for a while.
 refuse_difference() {
-	local zone
-	zone=$(sql db1 'SELECT @@GLOBAL.time_zone')
+	local zone own
+	zone=$(sql db1 'SELECT @@GLOBAL.time_zone') own=$(sql r1 'SELECT @@GLOBAL.time_zone')
 	sql r1 "SET GLOBAL time_zone = '+05:00'"
 	await has_finding +05:00
 	refused 'time_zone.*kingbus finding accept other_settings r1' patch -e kingbus_reboot=always
 	sql r1 "SET GLOBAL time_zone = '$zone'"
+	[ "$zone" = "$own" ] || put r1 /etc/mysql/conf.d/shop.cnf </mnt/db1/etc/mysql/conf.d/shop.cnf # after 0.7.0
 	await eval '! has_finding +05:00'
 }
 
@@ -161,21 +188,22 @@ replace_machine() {
 	new_machine "$(<lost-host)"
 	play replace -e "kingbus_lost=$(<lost-host)"
 	behave_alike
+	is_complete
 }
 
 is_archived() { [ "$(date +%s --date "$(ask 'r["archive"]["newest"]' status)")" -gt "$1" ]; }
 
-# lose_all follows docs/disaster-recovery.md. Only the last commits may be lost, and none that the status called archived.
+# lose_all follows docs/disaster-recovery.md, with nothing but the archive, its key and the inventory.
+# Only the last commits may be lost, and none that the status called archived.
 lose_all() {
 	local safe
-	on k3 tar --directory / --create etc/kingbus etc/systemd/system/kingbus.service.d >node.tar
-	on db1 tar --directory / --create etc/mysql >server.tar
 	safe=$(tail -1 $ledger | cut -d ' ' -f 1)
 	await is_archived $((EPOCHSECONDS + 1))
 	echo 'db1, r1 and k3 are lost, and new machines replace them'
 	cut_power db1 r1 k3
 	new_machine db1 r1 k3
-	restore_source
+	rm /mnt/app/root/target
+	recover_source
 	missing db1 >unarchived
 	prints "$(<unarchived)" awk -v last="$(sql db1 "SELECT GREATEST(MAX(id), $safe) FROM shop.orders")" \
 		'$1 > last { print $1 }' $ledger
@@ -184,29 +212,28 @@ lose_all() {
 	recover_cluster
 }
 
-restore_source() {
-	cp archive.key server.tar /mnt/db1/root
-	run db1 'dpkg --install /packages/kingbus.deb; tar --directory / --extract --file server.tar'
-	if [ "$server" = mariadb ]; then
-		run db1 'systemctl disable --now mariadb.socket; echo server_id = 77 >>/etc/mysql/mariadb.conf.d/zz-kingbus.cnf'
-	fi
-	run db1 "systemctl stop $server; mv /var/lib/mysql /var/lib/mysql.old"
-	run db1 "kingbus restore into /var/lib/mysql --to latest --start $server" \
-		'--archive file:///srv/archive --archive-identity-file archive.key'
+recover_cluster() {
+	run app 'rm /etc/haproxy/kingbus-ca.pem'
+	# The application waits, because the playbook must also find a replica's place in an empty binlog.
+	play setup -e kingbus_restart_source="$([ "$server" = mariadb ] && echo true || echo false)"
+	write_to 127.0.0.1
+	prints enabled property db1 kingbus UnitFileState
+	behave_alike
+	is_complete
 }
 
-recover_cluster() {
-	cp node.tar /mnt/k3/root
-	run k3 'dpkg --install /packages/kingbus.deb; tar --directory / --extract --file node.tar'
-	run k3 'groupadd --gid 2500 kingbus-archive; usermod -aG kingbus-archive kingbus'
-	run k3 'runuser -u kingbus -- kingbus recover --config /etc/kingbus/kingbus.yaml' \
-		'--from-archive file:///srv/archive --new-source db1:3306 --yes-i-know-that-data-can-be-lost'
-	run k3 'systemctl daemon-reload; systemctl start kingbus'
-	await on k3 kingbus health --ready
-	run k3 'kingbus source start'
-	play setup
-	prints enabled property k3 kingbus UnitFileState
-	behave_alike
+# recover_source runs the commands that recover prints, until the playbook can take over.
+recover_source() {
+	local line
+	cp archive.key /mnt/db1/root
+	run db1 'dpkg --install /packages/kingbus.deb'
+	run db1 'kingbus recover --init --from-archive file:///srv/archive --archive-identity-file archive.key' \
+		'--new-source db1:3306 --yes-i-know-that-data-can-be-lost >steps'
+	while read -r line; do
+		# The new machine does not know the password of root. A stopped server needs no login.
+		[[ $line != 'kingbus server install'* ]] || line="systemctl stop $server; ${line% --restart}; systemctl start $server"
+		run db1 "$line"
+	done < <(sed -n '/ssh MACHINE/d; /^1\. /,/^ *kingbus source start/s/^     \([^#]\)/\1/p' /mnt/db1/root/steps)
 }
 
 [ "$1" != all ] || set -- "${steps[@]}"
@@ -222,6 +249,7 @@ for step; do
 	pause=$(longest_pause "$first")
 	# shellcheck disable=SC2046 # one word for each server
 	compare $(running_servers)
+	behaves_as_before
 	sed 's/^/  received /' notifications
 	: >notifications
 	echo "longest pause $pause s; the source is $(source_host); $(confirmed) confirmed commits are checked"

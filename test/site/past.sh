@@ -16,7 +16,10 @@ give_past() {
 		sql_mode = NO_ENGINE_SUBSTITUTION,PIPES_AS_CONCAT
 		max_allowed_packet = 128M
 		event_scheduler = ON
+		auto_increment_increment = 2
+		max_heap_table_size = 64M
 	END
+	"follow_guides_$server" | on db1 tee --append /etc/mysql/my.cnf >/dev/null
 	on db1 systemctl restart "$server"
 	sql db1 "CREATE TABLE shop.notes (id INT PRIMARY KEY) ENGINE = MyISAM ROW_FORMAT = FIXED; INSERT INTO shop.notes VALUES (7);
 		CREATE TABLE shop.jobs (id SERIAL, kind CHAR(5));
@@ -28,9 +31,35 @@ give_past() {
 		* * * * * mysql -Nse 'SELECT @@read_only' | grep -qxE '0|OFF' && mysql -e "INSERT INTO shop.jobs (kind) VALUES ('cron')"
 	END
 	[ "$server" = mariadb ] || convert_tables
+	behaviour db1 3306 >behaviour
 	await_commits
 	first=$(confirmed) # the restart above is no pause of the playbook
 }
+
+# Guides append their lines to my.cnf, after its includes. These are from ERPNext's.
+follow_guides_mariadb() {
+	printf '%s\n' '[mysqld]' 'character-set-client-handshake = FALSE' 'character-set-server = utf8mb4' \
+		'collation-server = utf8mb4_unicode_ci' 'plugin_load_add = auth_ed25519' 'plugin_load_add = server_audit'
+}
+
+follow_guides_mysql() {
+	printf '%s\n' '[mysqld]' 'character-set-server = utf8mb4' 'collation-server = utf8mb4_unicode_ci' \
+		'plugin_load_add = connection_control.so'
+}
+
+# behaviour HOST PORT prints what an application sees there. It announces latin1, but sends UTF-8.
+behaviour() {
+	on "$(running_servers | head -1)" MYSQL_PWD=shop-secret mysql --no-defaults --host "$1" --port "$2" --user shop \
+		--default-character-set=latin1 --batch --skip-column-names --execute "
+		CREATE TEMPORARY TABLE shop.probe (id SERIAL, word VARCHAR(9)); INSERT INTO shop.probe (word) VALUES ('café'), ('é');
+		SELECT id, HEX(word), COLLATION(word) FROM shop.probe;
+		SELECT TIMEDIFF(NOW(), UTC_TIMESTAMP()), @@collation_connection, @@max_heap_table_size;
+		SELECT plugin_name FROM information_schema.plugins WHERE plugin_status = 'ACTIVE'
+			AND plugin_name IN ('ed25519', 'SERVER_AUDIT', 'CONNECTION_CONTROL') ORDER BY 1"
+}
+
+# behaves_as_before compares the present source with the server before kingbus.
+behaves_as_before() { [ ! -e behaviour ] || prints "$(<behaviour)" behaviour k3 6446; }
 
 # give_replica makes r1 a MariaDB replica by file and position, with Debian's settings.
 give_replica() {

@@ -8,10 +8,11 @@ nodes=(db1 r1 k3) old_format=8
 if [ -d "$packages/collection" ]; then
 	old_format=9
 	if dpkg --compare-versions "$(dpkg-deb --field "$packages/old.deb" Version)" ge 0.8.0; then old_format=10; fi
-	upgrade_steps=(set_up_with_old_collection adopt refuse_difference upgrade adopt run_again downgrade use_old upgrade finish refuse_downgrade)
+	upgrade_steps=(set_up_with_old_collection adopt refuse_difference upgrade keep_files run_again downgrade use_old
+		upgrade finish refuse_downgrade)
 fi
 
-# The playbook of 0.7.0 leaves the replica with other settings than the source, which must not fail later runs.
+# The playbook of 0.7.0 leaves the replica with other settings than the source. That stops patch, but not setup.
 set_up_with_old_collection() {
 	sql db1 'REVOKE ALL ON *.* FROM shop; GRANT ALL ON shop.* TO shop' # it would hang behind these commits
 	put db1 /etc/mysql/conf.d/shop.cnf <<<$'[mysqld]\ndefault_time_zone = +01:00'
@@ -131,6 +132,20 @@ adopt() {
 	play setup
 	run k3 'kingbus notify test'
 	prints active property r1 "kingbus-handover@$server" ActiveState
+}
+
+# keep_files requires that setup only adds files, although somebody has edited those of the old playbook.
+keep_files() {
+	local file
+	for file in /mnt/{db1,r1}/etc/{mysql/*.conf.d/zz-kingbus*,systemd/system/*.d/{archive,kingbus-handover}.conf}; do
+		[ ! -e "$file" ] || echo '# edited' >>"$file"
+	done
+	fingerprint >before
+	adopt
+	fingerprint | diff before - >changes || true
+	! grep '^<' changes || fail "the playbook has changed these files, or has restarted these nodes"
+	sed -n 's/^> .* /  added /p' changes
+	is_complete
 }
 
 crash_source() {

@@ -5,7 +5,7 @@
   vars:
     kb_statements: >-
       SET GLOBAL rpl_semi_sync_master_enabled = OFF; {{ 'SET GLOBAL read_only = OFF;' if inventory_hostname == kb_source else '' }}
-    kb_script: sql && mv {{ kb_start_config }} {{ kb_start_pending }}
+    kb_script: sql && mv {{ kb_start_config }} {{ kb_start_config | splitext | first }}.pending
   when: kb_stranded
 
 - name: Create the administrator
@@ -25,44 +25,16 @@
       Create the account by hand, as in docs/prepare.md.
   when: kb_created.rc | default(0) != 0
 
-- name: Complete a MariaDB
+# Another version would upgrade the server, too, and restart it.
+- name: Install mariadb-backup # noqa: command-instead-of-module
+  ansible.builtin.shell:
+    cmd: |
+      version=$(dpkg-query -Wf '${Version}' mariadb-server)
+      apt-get install --yes --no-remove "mariadb-backup=$version" && exit
+      echo "The backups need mariadb-backup $version, the version of this server. If your mirror no longer has it," \
+        "install it from the archive of your distribution, or first upgrade MariaDB on all servers, which" \
+        "restarts them. Then run the playbook again." >&2
+      exit 1
+    creates: /usr/bin/mariadb-backup
+  environment: {DEBIAN_FRONTEND: noninteractive, NEEDRESTART_SUSPEND: "1"}
   when: kb_server.mariadb | bool
-  block:
-    # Another version would upgrade the server, too, and restart it.
-    - name: Install mariadb-backup # noqa: command-instead-of-module
-      ansible.builtin.shell:
-        cmd: |
-          version=$(dpkg-query -Wf '${Version}' mariadb-server)
-          apt-get install --yes --no-remove "mariadb-backup=$version" && exit
-          echo "The backups need mariadb-backup $version, the version of this server. If your mirror no longer has it," \
-            "install it from the archive of your distribution, or first upgrade MariaDB on all servers, which" \
-            "restarts them. Then run the playbook again." >&2
-          exit 1
-        creates: /usr/bin/mariadb-backup
-      environment: {DEBIAN_FRONTEND: noninteractive, NEEDRESTART_SUSPEND: "1"}
-
-    - name: Keep connections from starting a stopped server
-      ansible.builtin.systemd: {name: mariadb.socket, enabled: false, state: stopped}
-      register: kb_socket
-      failed_when: kb_socket is failed and 'Could not find' not in kb_socket.msg
-
-    - name: Create a certificate
-      ansible.builtin.shell:
-        cmd: |
-          set -e
-          [ -s kingbus-key.pem ] || (umask 077; openssl genrsa -out kingbus-key.pem 3072)
-          openssl req -x509 -days 3650 -subj /CN={{ kb_host[:64] | quote }} -key kingbus-key.pem -out kingbus-cert.new
-          chown mysql kingbus-key.pem kingbus-cert.new
-          mv kingbus-cert.new kingbus-cert.pem
-        chdir: /etc/mysql
-        creates: /etc/mysql/kingbus-cert.pem
-      when: not kb_server.ssl_cert
-
-- name: Configure the replicas
-  ansible.builtin.include_tasks: restart.yml
-  when: kb_restart and inventory_hostname != kb_source
-
-# This comes last, so that an error at a replica spares the source its restart.
-- name: Configure the source
-  ansible.builtin.include_tasks: restart.yml
-  when: kb_restart and inventory_hostname == kb_source

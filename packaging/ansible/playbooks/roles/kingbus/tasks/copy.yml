@@ -29,9 +29,9 @@
   ansible.builtin.include_tasks: inspect.yml
   when: kb_copy
 
-- name: Give the settings of the source to the copy
+- name: Give the options of the source to the copy
   ansible.builtin.include_tasks: options.yml
-  when: kb_copy and kb_has_options
+  when: kb_copy
 
 # One unit runs all steps, so they continue if Ansible is interrupted.
 - name: Move the files of the server aside, and restore the backup
@@ -40,9 +40,3 @@
     stdin: "{{ lookup('ansible.builtin.template', 'copy.sh.j2') }}"
   when: kb_copy
   changed_when: true
-
-- name: Prepare all servers
-  ansible.builtin.include_tasks: prepare.yml
-  vars:
-    kb_prepared: "{{ kb_servers }}"
-  when: inventory_hostname == kb_source

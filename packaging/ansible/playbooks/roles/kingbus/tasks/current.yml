@@ -5,6 +5,10 @@
   register: kb_version
   changed_when: false
 
+- name: Note whether it can set a server up, as 0.9.0 and later can
+  ansible.builtin.set_fact:
+    kb_can_install: "{{ (kb_version.stdout | from_json).data_format >= 11 }}"
+
 - name: Require 0.7.0 or later
   ansible.builtin.assert:
     that: (kb_version.stdout | from_json).data_format >= 9

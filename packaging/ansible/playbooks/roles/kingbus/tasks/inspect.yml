@@ -11,7 +11,6 @@
 - name: Note the server
   ansible.builtin.set_fact:
     kb_server: "{{ found | combine({'channels': kb_queried.stdout_lines | length > 1}) }}"
-    kb_replicated: "{{ kb_queried.stdout_lines[1:] | reject('search', '(Yes|Connecting).Yes') | list | length == 0 }}" # no channel is stopped
     kb_address: "{{ kb_host }}:{{ found.port }}"
     kb_copy: "{{ inventory_hostname not in kb_managed + [kb_source] and (named or unused) }}"
   vars:

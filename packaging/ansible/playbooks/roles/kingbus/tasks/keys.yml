@@ -51,7 +51,8 @@
         force: false
       vars:
         stored: "{{ ansible_play_hosts | map('extract', hostvars, 'kb_stored') | selectattr('content', 'defined') }}"
-        # The key reads all backups anyway.
-        derived: "Kb1-{{ (('backup' + kb_key.content) | hash('sha256'))[:28] }}"
+        # The key reads all backups anyway. The saved file also gives the same password after a disaster.
+        saved: "{{ lookup('ansible.builtin.file', kingbus_key_file | expanduser | realpath, rstrip=false) }}"
+        derived: "Kb1-{{ (('backup' + saved | b64encode) | hash('sha256'))[:28] }}"
       no_log: true
       diff: false

@@ -50,8 +50,11 @@
 
 - name: Begin the cluster
   ansible.builtin.command: >-
-    kingbus init --archive {{ kingbus_archive | quote }} --archive-retain-age 14d --failover auto
+    kingbus init --production --archive {{ kingbus_archive | quote }}
+    --primary-networks {{ [networks or 'all'] | flatten | join(',') | quote }}
     {{ kb_node_flags }} {{ kingbus_init_options | map('quote') | join(' ') }} --json
+  vars:
+    networks: "{{ ({} | combine(kingbus_settings))['primary-networks'] | default('') }}"
   when: (kb_new and inventory_hostname == kb_ask) or kb_node.setup == 'init'
   changed_when: true
 
@@ -78,8 +81,9 @@
     {{ (name ~ '=' ~ [value] | flatten(skip_nulls=false) | join(',')) | quote }}
     {% endfor %}
   vars:
+    # init has chosen these, unless the cluster was begun by hand.
     first: {rejoin: rewind, failover-limit: 3, inject-empty: "true"}
-    settings: "{{ ({} if kb_managed else first) | combine(kingbus_settings) }}"
+    settings: "{{ ({} if kb_managed or kb_new else first) | combine(kingbus_settings) }}"
   register: kb_set
   when: inventory_hostname == kb_ask and settings | length > 0
   changed_when: kb_set.rc == 0 and (kb_set.stdout | from_json).changed

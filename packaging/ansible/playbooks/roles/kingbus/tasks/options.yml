@@ -1,36 +1,32 @@
 ---
-# The output can contain a secret in init_connect, but the warnings and errors cannot.
-- name: Read the settings of the source
+# Only the source's machine can read its option files. With an older kingbus there, the copy gets only the variables.
+# The output can contain secrets, but the warnings and errors cannot.
+- name: Read the options of the source
   ansible.builtin.command:
     cmd: >-
-      kingbus server options {{ hostvars[kb_source].kb_address | quote }} --show-secrets
+      kingbus server options {{ '--all' if local else hostvars[kb_source].kb_address | quote }} --show-secrets
       --user {{ kingbus_dba_user }} --password-file -
     stdin: "{{ kingbus_dba_password }}"
   register: kb_options
-  delegate_to: "{{ kb_ask }}"
+  delegate_to: "{{ kb_source if local else inventory_hostname }}"
+  vars:
+    local: "{{ hostvars[kb_source].kb_can_install }}"
   changed_when: false
   failed_when: false
   no_log: true
 
-- name: Report an error, or the settings that cannot be copied
+- name: Report an error, or the options that are not copied
   ansible.builtin.debug:
     msg: "{{ kb_options.stderr_lines }}"
   when: kb_options.rc != 0 or kb_options.stderr | length > 0
   failed_when: kb_options.rc != 0
 
-- name: Create the directory for the settings # noqa: risky-file-permissions (an existing one keeps its mode)
-  ansible.builtin.file: {path: "{{ kb_config_dir }}", state: directory}
-
-# Servers ignore a file with this suffix. The copy renames it once the old data is gone, because a server may not start
-# with that data and these settings. For example, a named time zone needs the tables of the source.
-- name: Write the settings for the copy
-  ansible.builtin.copy:
-    content: |
-      # The settings that {{ kb_source }} had when kingbus.cluster.setup copied it. They override earlier files.
-      # You may edit this file. Only another copy replaces it.
-      {{ kb_options.stdout }}
-    dest: "{{ kb_options_file }}.new"
-    group: mysql
-    mode: "0640"
+- name: Bring them to this machine
+  ansible.builtin.copy: {content: "{{ kb_options.stdout }}\n", dest: "{{ kb_options_file }}", mode: "0600"}
   no_log: true
   diff: false
+
+- name: Configure the server for the copy
+  ansible.builtin.import_tasks: install_server.yml
+  vars:
+    kb_flags: --no-handover --restart-node --before-copy --options {{ kb_options_file }}

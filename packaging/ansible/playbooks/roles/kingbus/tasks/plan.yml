@@ -7,27 +7,28 @@
 - name: Inspect the server
   ansible.builtin.import_tasks: inspect.yml
 
-- name: Look for the settings of an interrupted run
-  ansible.builtin.shell: ls {{ kb_start_pending }} {{ kb_start_config }} 2>/dev/null || true
+- name: Look for the signs of an interrupted run
+  ansible.builtin.shell: ls {{ kb_compare_marker }} {{ kb_start_config }} 2>/dev/null || true
   register: kb_files
   changed_when: false
 
-# kb_restart is for restart.yml, and kb_guard for the second restart, which a MariaDB needs if it commits during the
-# setup. A server is stranded if it waits for a cluster that does not know it, as the playbook of 0.7.0 could leave it.
-- name: Note whether it needs a restart
+# A server is stranded if it waits for a cluster that does not know it, as the playbook of 0.7.0 could leave it.
+- name: Note whether its setup is unfinished
   ansible.builtin.set_fact:
-    kb_stranded: "{{ stranded | bool }}"
-    kb_restart: "{{ restart | bool }}"
-    kb_guard: >-
-      {{ not kb_copy and (kb_start_pending in kb_files.stdout_lines or (restart | bool and commits | bool and kb_server.mariadb | bool)) }}
-  vars:
-    commits: "{{ inventory_hostname == kb_source or kb_server.channels }}"
-    stranded: >-
-      {{ commits | bool and kb_start_config in kb_files.stdout_lines and not kb_managed and kb_status.source.address is not defined }}
-    restart: "{{ inventory_hostname not in kb_managed and (kb_server.loopback or lacks or stranded) | bool }}"
-    lacks: >-
-      {{ kb_server.mariadb | bool and
-      not (kb_server.read_only and kb_server.semi_sync and kb_server.log_bin and kb_server.ssl_cert) }}
+    kb_unfinished: "{{ inventory_hostname not in kb_managed or kb_compare_marker in kb_files.stdout_lines }}"
+    kb_stranded: >-
+      {{ (inventory_hostname == kb_source or kb_server.channels) and kb_start_config in kb_files.stdout_lines
+      and not kb_managed and kb_status.source.address is not defined }}
+
+- name: Ask what the server needs
+  ansible.builtin.command:
+    cmd: "{{ kb_install }} --dry-run {{ '--before-copy' if kb_copy else '' }}"
+    stdin: "{{ kingbus_dba_password }}"
+  register: kb_needs
+  when: kb_unfinished and kb_can_install and kb_node.setup not in ['init', 'join'] # such a node may not run yet
+  changed_when: false
+  failed_when: false
+  no_log: true
 
 - name: Refuse what could do harm
   ansible.builtin.fail:

@@ -14,8 +14,11 @@
   failed_when: false
   no_log: true
 
-- name: Report a failure
-  ansible.builtin.include_tasks: unprepared.yml
+- name: Stop with the error of prepare
+  ansible.builtin.fail:
+    msg: >-
+      {{ kb_plan.stderr_lines | map('replace', '--confirm-gtids', '-e kingbus_confirm_gtids=true')
+      | map('replace', 'with --reset-passwords', 'with --reset-passwords in kingbus_prepare_options') }}
   when: kb_plan.rc != 0
 
 - name: Show what is left for you
@@ -23,4 +26,4 @@
     msg: "{{ notes }}"
   vars:
     notes: "{{ (kb_plan.stdout | from_json).left + (kb_plan.stdout | from_json).warnings | default([]) }}"
-  when: notes | length > 0 and not kb_guard # guard.yml does that work, and prepare then runs again
+  when: notes | length > 0 and not kb_again | default(false)

@@ -11,32 +11,26 @@ kb_archive_dir: "{{ kingbus_archive | urlsplit('path') | urldecode if kingbus_ar
 kb_urls: "{{ {'notify': kingbus_notify_url, 'heartbeat': kingbus_heartbeat_url} | dict2items | selectattr('value') }}"
 kb_compare_marker: /etc/kingbus/uncompared-server
 kb_difference_codes: [other_settings, lower_limits, other_variables, other_installed]
-kb_options_file: "{{ kb_config_dir }}/zz-kingbus-source.cnf"
-kb_has_options: "{{ (hostvars[kb_ask].kb_version.stdout | from_json).data_format >= 10 }}" # 0.8.0 or later
+kb_unfinished_servers: "{{ kb_servers | zip(kb_servers | map('extract', hostvars, 'kb_unfinished')) | selectattr(1) | map('first') | list }}"
+kb_options_file: /etc/kingbus/source-options.cnf # only until the copy
 kb_copy_marker: /etc/kingbus/unfinished-copy
-kb_config_dir: /etc/mysql/{{ 'mariadb' if kb_server.mariadb else 'mysql' }}.conf.d
 # The flags override /root/.my.cnf, which may name another server. A server can ignore the character set of a login.
 kb_sql_flags: >-
   --host=localhost --protocol=socket --skip-force --batch --raw --skip-column-names
   --default-character-set=utf8mb4 --init-command="SET NAMES utf8mb4"
 kb_sql: sh -c 'exec "$(command -v mariadb || echo mysql)" {{ kb_sql_flags }}'
 kb_start_config: /etc/mysql/mariadb.conf.d/zz-kingbus-start.cnf
-kb_start_pending: /etc/mysql/mariadb.conf.d/zz-kingbus-start.pending
-# A unit runs to its end, even if Ansible is interrupted. With --uid, the client finds /root/.my.cnf.
-kb_restart_run: systemd-run --wait --collect --uid root --unit kingbus-restart
-# With skip_slave_start, a restart leaves the replication stopped, and a later run could not tell that it was running.
-kb_resumes: "{{ kb_guard and kb_server.channels and kb_replicated }}"
-kb_restart_script: >-
-  systemctl restart "{{ kingbus_unit }}"
-  {{ '; mariadb ' ~ kb_sql_flags ~ ' --execute "START ALL SLAVES"' if kb_resumes | bool else '' }}
-kb_second_restart: >-
-  {{ kb_restart_run }} sh -ec 'mv {{ kb_start_pending }} {{ kb_start_config }}; sync {{ kb_start_config }} {{ kb_config_dir }};
-  {{ kb_restart_script }}'
+kb_listed: "{{ (kb_list.stdout | default('[]') | from_json or []) | selectattr('name', 'eq', inventory_hostname) | list }}"
+kb_install: >-
+  kingbus server install --json --unit {{ kingbus_unit | quote }} {{ '--name ' ~ inventory_hostname if kb_listed else '' }}
+  {{ '' if kb_is_node else '--no-handover' }}
+  --bind-address {{ kingbus_bind_address | quote }} --user {{ kingbus_dba_user }} --password-file -
 kb_node_flags: >-
   --node-name {{ inventory_hostname }} --host {{ kb_host }} --primary-listen 0.0.0.0:{{ kingbus_port }}
   {{ kingbus_node_options | map('quote') | join(' ') }}
 
 # systemd reads the login of a bucket from a file. Ansible's `environment` would put it on a command line.
+# A unit also runs to its end if Ansible is interrupted.
 kb_run: >-
   systemd-run --quiet --wait --pipe --collect -p LimitNOFILE=524288
   {{ '-p SupplementaryGroups=kingbus-archive' if kb_archive_dir else '' }}
