@@ -193,7 +193,9 @@ func (p *plan) mariaLines(isNew bool) (lines []string) {
 // isRestored reports whether the server replaces a lost source: the cluster has a binlog, and its source has none.
 // With the former server_id, it would reuse the GTIDs of transactions that had not reached the archive.
 func (p *plan) isRestored() bool {
-	return p.standing.source && !p.standing.Executed.IsEmpty() && p.running("log_bin") == "OFF"
+	_, set := p.now.Last("log_bin")
+	lacksBinlog := p.running("log_bin") == "OFF" || p.state == nil && !set
+	return p.standing.source && !p.standing.Executed.IsEmpty() && lacksBinlog
 }
 
 // warnUnless warns if an earlier set-up has chosen a different value from that of a line.

@@ -189,6 +189,8 @@ var cases = []struct {
 			"!start.cnf|!server_id|!handover|!announce|restart db|pending true",
 	},
 	{"restored source", false, nil, []change{restored}, "zz-kingbus.cnf: server_id = 77"},
+	{"restored and stopped", false, nil, []change{restored, stopped}, "zz-kingbus.cnf: server_id = 77"},
+	{"stopped source", false, files{ownFile: "log-bin"}, []change{restored, stopped}, "!server_id"},
 	{"existing binlog", false, files{ownFile: "log-bin=/log/x"}, nil, "!log_bin"},
 	{"disabled binlog", false, files{ownFile: "log-bin=x\nskip-log-bin"}, nil, "log_bin = binlog"},
 	{"own certificate", false, files{ownFile: "ssl-cert=/c.pem"}, []change{managed}, "!ssl_|!.pem|!announce"},
