@@ -126,6 +126,7 @@ func unlinked(f *facts) { f.standing.Connected = false }
 func restart(f *facts)  { f.RestartServer = true }
 func copied(f *facts)   { f.BeforeCopy = true }
 func emptied(f *facts)  { f.state, f.noData = nil, true }
+func stopped(f *facts)  { f.state = nil }
 func noNode(f *facts)   { f.Cluster, f.Node = nil, nil }
 func given(f *facts) {
 	f.checked.Text, f.checked.Masked = "[mysqld]\ninit_connect = secret\n", "# masked\n"
