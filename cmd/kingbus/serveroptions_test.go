@@ -30,6 +30,9 @@ func TestServerOptions(t *testing.T) {
 	d.stop()
 	d.want(0, want, named...)
 	mysqld := mysqltest.Installed(t, db.Server.Flavour)
-	d.want(0, append(want, "left out, because it belongs to one machine"), append(named, "--all", "--mysqld", mysqld)...)
+	d.want(
+		0,
+		append(want, "left out, because it belongs to one machine"),
+		append(named, "--all", "--mysqld", mysqld)...)
 	d.want(cli.ExitFailed, []string{"kingbus server options HOST"}, command...)
 }

@@ -95,7 +95,8 @@ func TestKeys(t *testing.T) {
 				for _, key := range []string{"k" + prefix, "k" + prefix + ",n", "n,k" + prefix} {
 					n++
 					sql := fmt.Sprintf("SET NAMES utf8mb4, sql_mode = 'ALLOW_INVALID_DATES'; "+
-						"CREATE TABLE d.t%d (k %s NOT NULL, n INT, PRIMARY KEY (%s)); INSERT INTO d.t%[1]d VALUES %[4]s",
+						"CREATE TABLE d.t%d (k %s NOT NULL, n INT, PRIMARY KEY (%s)); "+
+						"INSERT INTO d.t%[1]d VALUES %[4]s",
 						n, columnType, key, rows)
 					if strings.Contains(key, ",") {
 						sql += fmt.Sprintf("; INSERT INTO d.t%d SELECT k, 2 FROM d.t%[1]d", n)

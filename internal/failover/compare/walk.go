@@ -124,18 +124,9 @@ type walker struct {
 // chunk compares the next chunk, and returns the keys of its suspects. After an error, the chunk is still to do.
 func (w *walker) chunk(ctx context.Context) (suspects []key, err error) {
 	l, where := w.table.layout, w.table.layout.beyond(">", w.after)
-	last, err := w.run.servers[w.guide].rows(
-		ctx,
-		len(l.key),
-		fmt.Sprintf(
-			"SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d,1",
-			l.keys,
-			l.from,
-			where,
-			l.order,
-			w.table.chunk-1,
-		),
-	)
+	query := fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d,1",
+		l.keys, l.from, where, l.order, w.table.chunk-1)
+	last, err := w.run.servers[w.guide].rows(ctx, len(l.key), query)
 	if err != nil {
 		return nil, err
 	}
@@ -208,18 +199,9 @@ func (w *walker) differing(ctx context.Context, where string) (keys []key, err e
 func (s *session) hashes(
 	ctx context.Context, l *layout, hashes []string, where string, limit int,
 ) (found map[string]cells, order []key, err error) {
-	rows, err := s.rows(
-		ctx,
-		len(l.key)+len(hashes),
-		fmt.Sprintf(
-			"SELECT %s,%s FROM %s WHERE %s LIMIT %d",
-			l.keys,
-			strings.Join(hashes, ","),
-			l.from,
-			where,
-			limit+1,
-		),
-	)
+	query := fmt.Sprintf("SELECT %s,%s FROM %s WHERE %s LIMIT %d",
+		l.keys, strings.Join(hashes, ","), l.from, where, limit+1)
+	rows, err := s.rows(ctx, len(l.key)+len(hashes), query)
 	if len(rows) > limit {
 		return nil, nil, doubt{errTooManyRows}
 	}

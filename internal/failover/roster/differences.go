@@ -44,7 +44,10 @@ const maxDifferences = 20
 // Exists reports whether the record says anything.
 func (d Difference) Exists() bool { return len(d.Tables) > 0 || d.More }
 
-func (d Difference) identity() (pair, detail string) { return d.UUID + " " + d.Other, d.ID }
+// pair takes the place of a UUID in the list, because a server can have several differences.
+func (d Difference) pair() string { return d.UUID + " " + d.Other }
+
+func (d Difference) identity() (pair, detail string) { return d.pair(), d.ID }
 
 // Involves reports whether a server is one of the two.
 func (d Difference) Involves(uuid string) bool {
@@ -106,8 +109,7 @@ func (r *Roster) DifferingServers(source mysqlctl.Server, candidate string) (use
 // SwapDifference replaces a difference, or removes it if with is zero. It returns ErrChanged if a third one is stored.
 func (s *Store) SwapDifference(ctx context.Context, old, with Difference) error {
 	return s.Update(meta.Automatic(ctx), func(now *Roster) (Change, error) {
-		pair, _ := old.identity()
-		return differing.swap(now, pair, old, with)
+		return differing.swap(now, old.pair(), old, with)
 	})
 }
 
@@ -227,7 +229,7 @@ func (r *Roster) settle(all []Difference, d Difference, c Result) []Difference {
 	if !seen || d.UUID != c.Replica && d.UUID != c.Source {
 		return all
 	}
-	pair, _ := d.identity()
+	pair := d.pair()
 	rest := d
 	rest.Tables = slices.DeleteFunc(slices.Clone(d.Tables), func(t string) bool { return slices.Contains(equal, t) })
 	rest.More = d.More && (!c.Full || c.Unverified > 0)
@@ -259,6 +261,5 @@ func add(all []Difference, d Difference) []Difference {
 	if len(d.Tables) > MaxTables {
 		d.Tables, d.More = d.Tables[:MaxTables], true
 	}
-	pair, _ := d.identity()
-	return put(all, pair, d)
+	return put(all, d.pair(), d)
 }

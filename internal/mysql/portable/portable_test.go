@@ -33,7 +33,10 @@ func started(t *testing.T, text string, variables map[string]string, assigned ..
 func TestOptions(t *testing.T) {
 	for _, tc := range []struct{ name, file, want, named string }{
 		{"order", "b = 1\na\nloose-b = 'x#\"y'", `loose_b = "1"|loose_a|loose_b = "x#\"y"`, ""},
-		{"switches", "skip-name-resolve\nsha256_password=ON", `loose_skip_name_resolve|loose_sha256_password = "ON"`, ""},
+		{
+			"switches", "skip-name-resolve\nsha256_password=ON",
+			`loose_skip_name_resolve|loose_sha256_password = "ON"`, "",
+		},
 		{
 			"plugins", "plugin_load_add=gone\nplugin-load=a.so;x=semisync_master.so\nplugin-load-add=n=b.so",
 			`loose_plugin_load_add = "a.so"|loose_plugin_load_add = "n=b.so"`, "kingbus sets it: semisync_master.so",

@@ -41,7 +41,8 @@ func (b *Burst) Heading(layout string) (s Sentence) {
 		s.Before = fmt.Sprintf("Connection %d was busy all the time around %s. It may belong to a pool and serve "+
 			"many people, so it is unknown which transactions belong together. If it ran one long job, select that "+
 			"with ", b.Connection, b.Of)
-		s.Flags, s.After, s.Hint = fmt.Sprintf("--connection %d, --since and --until", b.Connection), ".", HintConnection
+		s.Flags = fmt.Sprintf("--connection %d, --since and --until", b.Connection)
+		s.After, s.Hint = ".", HintConnection
 	case b.Unknown != "":
 		s.Before = fmt.Sprintf("It is unknown which transactions belong to %s.", b.Of)
 	case b.Count == 1:

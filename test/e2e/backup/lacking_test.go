@@ -24,7 +24,8 @@ func TestLackingReplica(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
 	long := need.More(t, false, true)
-	for name, flavour := range map[string]mysqltest.Flavour{"MariaDB": mysqltest.MariaDB118, "MySQL": mysqltest.MySQL84} {
+	flavours := map[string]mysqltest.Flavour{"MariaDB": mysqltest.MariaDB118, "MySQL": mysqltest.MySQL84}
+	for name, flavour := range flavours {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := lacking{site: newSite(t, flavour, "file://"+rig.Dir(t))}

@@ -98,7 +98,11 @@ func underLoad(t *testing.T, s *site) {
 	must(t, bench.Prepare(t.Context()))
 	s.write(t, "DO 0")
 	defer s.startLoad(t, bench, beats)()
+	s.raisesNoAlarm(t)
+	s.findsPlanted(t)
+}
 
+func (s *site) raisesNoAlarm(t *testing.T) {
 	unverified := map[string]int{}
 	for batch := range slices.Chunk(make([]func() outcome, *runs), 10) { // they mostly wait for the replica
 		for i := range batch {
@@ -118,9 +122,11 @@ func underLoad(t *testing.T, s *site) {
 		}
 	}
 	t.Logf("%d runs without a false alarm; runs in which a table had rows that never held still: %v", *runs, unverified)
+}
 
-	want := map[string][]string{}
-	sql = "DO 0"
+func (s *site) findsPlanted(t *testing.T) {
+	changes, want := s.changes(), map[string][]string{}
+	sql := "DO 0"
 	for n := range plantedTables * 9 {
 		table, id, c := fmt.Sprint("p", n/9), n%9+1, n%len(changes)
 		sql += fmt.Sprintf("; UPDATE d.%s SET c%d = %s WHERE id = %d", table, c, changes[c].other, id)

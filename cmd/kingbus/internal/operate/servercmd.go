@@ -46,10 +46,10 @@ mysql.user, to check whether accounts can log in to a newer server.`,
   kingbus server add db2 db2:3306 --user kingbus_admin --password-file admin.pw
   kingbus server list
   kingbus source switch db2`,
-	}, serverInstallCommand(p), serverPrepareCommand(p), serverAddCommand(p), serverListCommand(p), serverRejoinCommand(p),
-		serverSurplusCommand(p), serverRewindsCommand(p), serverHandoverCommand(p), serverOptionsCommand(p),
-		serverCompareCommand(p), serverChangeCommand(p), serverRemoveCommand(p), serverRotateCommand(p),
-		serverLeaveCommand(p))
+	}, serverInstallCommand(p), serverPrepareCommand(p), serverAddCommand(p), serverListCommand(p),
+		serverRejoinCommand(p), serverSurplusCommand(p), serverRewindsCommand(p), serverHandoverCommand(p),
+		serverOptionsCommand(p), serverCompareCommand(p), serverChangeCommand(p), serverRemoveCommand(p),
+		serverRotateCommand(p), serverLeaveCommand(p))
 }
 
 func serverAddCommand(p cli.Process) *cobra.Command {
