@@ -60,6 +60,7 @@ type run struct {
 	// format is a binlog_format other than ROW that the source has had, or "".
 	format  string
 	checked time.Time // when checkRoles has last run
+	listed  []Name    // all tables that list has seen, in order
 	// waiting are the tables with suspects, and held is the memory that the suspects take.
 	waiting []*table
 	held    int
@@ -77,16 +78,20 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		return Result{}, err
 	}
 	stopped := r.catchUp(ctx)
-	names, err := r.list(ctx)
+	tables, err := r.list(ctx)
 	if err != nil && stopped == nil {
 		return Result{}, err
 	}
-	tables := make([]table, len(names))
-	for i, name := range names {
-		tables[i].Name = name
-	}
 	if stopped == nil {
 		stopped = r.compare(ctx, tables)
+	}
+	// A table that is gone may only have another name now.
+	if stopped == nil && slices.ContainsFunc(tables, func(t table) bool { return t.skipped == gone }) {
+		var added []table
+		if added, stopped = r.list(ctx); stopped == nil {
+			stopped = r.compare(ctx, added)
+		}
+		tables = append(tables, added...)
 	}
 	if stopped != nil && ctx.Err() != nil {
 		stopped = errors.New("it was interrupted")
@@ -139,25 +144,32 @@ func (r *run) warn(format string, args ...any) {
 	r.result.Warnings = append(r.result.Warnings, fmt.Sprintf(format, args...))
 }
 
-// list returns the selected tables of both servers, in order.
-func (r *run) list(ctx context.Context) ([]Name, error) {
+// list returns the selected tables of both servers in order, except those that it has returned before.
+func (r *run) list(ctx context.Context) (tables []table, err error) {
 	var found [2][]Name
-	err := r.both(func(s *session) (err error) {
-		found[s.side], err = s.tables(ctx)
+	err = r.both(func(s *session) (err error) {
+		if err = s.limitStatements(ctx, 0); err == nil { // a schema can have very many tables
+			found[s.side], err = s.tables(ctx)
+		}
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the tables: %w", err)
 	}
-	names := slices.Concat(found[:]...)
-	slices.SortFunc(names, func(a, b Name) int {
-		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Table, b.Table))
-	})
+	order := func(a, b Name) int { return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Table, b.Table)) }
+	before, names := r.listed, slices.Concat(r.listed, found[source], found[replica])
+	slices.SortFunc(names, order)
 	names = slices.Compact(names)
-	if r.Select == nil {
-		return names, nil
+	r.listed = slices.Clone(names)
+	if r.Select != nil {
+		names, err = r.Select(names)
 	}
-	return r.Select(names)
+	for _, name := range names {
+		if _, known := slices.BinarySearchFunc(before, name, order); !known {
+			tables = append(tables, table{Table: Table{Name: name}})
+		}
+	}
+	return tables, err
 }
 
 // tables lists all tables except views, and those of the server's own schemas. These have rows that each server
@@ -189,7 +201,7 @@ func (s *session) tables(ctx context.Context) (names []Name, err error) {
 
 // compare returns an error if the comparison has to stop.
 func (r *run) compare(ctx context.Context, tables []table) error {
-	if err := r.both(func(s *session) error { return s.limitStatements(ctx) }); err != nil {
+	if err := r.both(func(s *session) error { return s.limitStatements(ctx, statementLimit) }); err != nil {
 		return err
 	}
 	for i := range tables {
@@ -248,6 +260,9 @@ func (r *run) conclude(tables []table, stopped error) {
 			res.Verdict = t.Verdict
 		}
 		res.Tables = append(res.Tables, t.Table)
+	}
+	if len(res.Tables) == 0 && len(res.Skipped) > 0 { // no row was read, so there is no evidence
+		res.Verdict, res.Full = Unverified, false
 	}
 }
 

@@ -87,10 +87,11 @@ func openSession(ctx context.Context, c instance.Conn, side int, wait time.Durat
 
 func (s *session) role() string { return roles[s.side] }
 
-func (s *session) limitStatements(ctx context.Context) error {
-	set := fmt.Sprintf("SET SESSION max_execution_time = %d", statementLimit.Milliseconds())
+// limitStatements limits the time of each statement. 0 sets no limit.
+func (s *session) limitStatements(ctx context.Context, limit time.Duration) error {
+	set := fmt.Sprintf("SET SESSION max_execution_time = %d", limit.Milliseconds())
 	if s.plain.MariaDB() {
-		set = fmt.Sprintf("SET SESSION max_statement_time = %f", statementLimit.Seconds())
+		set = fmt.Sprintf("SET SESSION max_statement_time = %f", limit.Seconds())
 	}
 	_, err := s.plain.Query(ctx, set)
 	return err

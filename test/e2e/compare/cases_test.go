@@ -78,6 +78,8 @@ func shapes(t *testing.T, s *site) {
 		}
 	}
 
+	s.compare(t, 8, "r1", "--table=d.memory").want(t, 8, "skipped     d.memory", "It is unknown whether")
+
 	s.plant(t, plant)
 	o = s.compare(t, 4, "r1", "--json")
 	counts := map[string]uint64{"emptied": size, "cased": 2, "shifted": 4}
@@ -239,6 +241,15 @@ func stops(t *testing.T, s *site) {
 	s.write(t, "ALTER TABLE d.t ADD z INT")
 	must(t, cmd.Process.Signal(syscall.SIGCONT))
 	end().want(t, 8, "unverified  d.t: its definition has changed")
+
+	// A table is still compared if it gets another name before its turn.
+	s.write(t, "CREATE TABLE d.u (id INT PRIMARY KEY); CREATE TABLE d.w (id INT PRIMARY KEY)")
+	s.plant(t, "INSERT INTO d.u VALUES (1)")
+	cmd, end = s.startFrozen(t, "r1", "--table=d.*,d.w")
+	s.write(t, "RENAME TABLE d.u TO d.a; DROP TABLE d.w")
+	must(t, cmd.Process.Signal(syscall.SIGCONT))
+	end().want(t, 4, "different   d.a: 1 row", "skipped     d.u", "1 table equal, 1 different, 0 unverified")
+	s.write(t, "DROP TABLE d.a")
 
 	cmd, end = s.startFrozen(t, "--if-older-than=1ms")
 	s.compare(t, 0, "--if-older-than=1ms").want(t, 0, "another comparison")
