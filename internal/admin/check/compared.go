@@ -34,7 +34,7 @@ func (f *findings) compared(s Servers) (all []LastCompared) {
 		case r.State.Replicating && !r.Findings.Contains(health.PriorityNever):
 			f.warn(health.Finding{
 				ID: "never_compared", Server: r.Name, Effects: health.Remark, Goals: goals(health.Failover),
-				Text: "its rows were never compared with those of the source",
+				Text: "its rows were not compared with those of the source since it became a replica",
 				Next: "`" + health.CompareCommand(r.Name) + "` does that, and only reads: see docs/compare.md",
 			})
 		}

@@ -50,7 +50,7 @@ func (t topology) serverBox(l fleet.Listed, session *api.Reader) box {
 		differs := l.Error != "" || l.Findings.Contains(health.RowsDiffer) // a server that is down has no findings
 		b.Facts = append(b.Facts, "Rows last compared: "+l.Compared.Text(differs))
 	} else {
-		b.Facts = append(b.Facts, "Rows never compared with the source")
+		b.Facts = append(b.Facts, "Rows not compared since it became a replica")
 	}
 	if l.Error != "" { // a session that it has left behind says nothing
 		b.State, b.Level = l.Failure(), bad

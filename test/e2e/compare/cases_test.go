@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/mysql/lexer"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
 )
 
 const withPeriod = "(k INT PRIMARY KEY, n INT, v INT, a %s AS ROW START, b %[1]s AS ROW END, " +
@@ -267,5 +268,9 @@ func changedRoles(t *testing.T, s *site) {
 	rig.Execute(t, s.replica, "UPDATE d.t SET v = 1 WHERE id > 19990")
 	must(t, cmd.Process.Signal(syscall.SIGCONT))
 	end().want(t, 8, "The comparison has stopped", " 0 different")
+	wait.For(t, "a remark that does not deny the comparison of db1 as the source", func() error {
+		out, _ := s.node.Run("check") // this site does not reach all goals
+		return wait.That(strings.Contains(out, "since it became a replica [never_compared]"), "%s", out)
+	})
 	s.compare(t, 0, "db1").want(t, 0, "db1 has the same rows as r1")
 }
