@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -42,21 +43,17 @@ func publish(root, phase string, r result) error {
 	return nil
 }
 
-// generate returns the page, its chart and the README of a clone, by path.
+// generate returns the page and the README of a clone, by path.
 func generate(root string, all results) (map[string]string, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"median": all.figure, "row": all.row, "pause": all.pause, "runs": all.runs, "quick": all.quick,
-		"ratio": all.ratio, "spread": all.spread, "measured": all.measured, "number": all.number,
+		"measured": all.measured, "number": all.number,
 	}).Parse(pageTemplate)
 	if err != nil {
 		return nil, err
 	}
 	var page, item strings.Builder
 	if err := errors.Join(t.Execute(&page, nil), t.ExecuteTemplate(&item, "readme", nil)); err != nil {
-		return nil, err
-	}
-	svg, err := chart(all)
-	if err != nil {
 		return nil, err
 	}
 	path := filepath.Join(root, "README.md")
@@ -68,8 +65,7 @@ func generate(root string, all results) (map[string]string, error) {
 		return nil, fmt.Errorf("%s has no item that matches %v", path, readmeFigures)
 	}
 	return map[string]string{
-		filepath.Join(root, "docs/performance.md"):  page.String(),
-		filepath.Join(root, "docs/performance.svg"): svg,
+		filepath.Join(root, "docs/performance.md"): page.String(),
 		path: readmeFigures.ReplaceAllLiteralString(string(readme), item.String()),
 	}, nil
 }
@@ -85,42 +81,38 @@ func (all results) compare(ours, theirs string) (c comparison, err error) {
 	return c, err
 }
 
-func (c comparison) ratio() float64 { return c.ours.Values.median() / c.theirs.Values.median() }
-
-// advantage is above 1 if kingbus is better than the reference, and below 1 if it is worse.
-func (c comparison) advantage() float64 {
+// ratio is above 1 if kingbus is ahead of the reference, and below 1 if it is behind.
+func (c comparison) ratio() float64 {
+	ours, theirs := c.ours.Values.median(), c.theirs.Values.median()
 	if c.ours.Unit.isRate() {
-		return c.ratio()
+		return ours / theirs
 	}
-	return 1 / c.ratio()
+	return theirs / ours
 }
 
-// noise is the factor within which two medians count as equal.
+// noise is the factor within which two medians get no verdict, however steady the runs are.
 const noise = 1.05
 
-// outcome says whether kingbus is better, worse or equal.
-func (c comparison) outcome() string {
-	switch a := c.advantage(); {
-	case a > noise:
-		return "better"
-	case a < 1/noise:
-		return "worse"
+// decided reports whether the two figures differ by more than their runs do. A single run shows no variation.
+func (c comparison) decided() bool {
+	difference := math.Abs(c.ours.Values.median() - c.theirs.Values.median())
+	for _, runs := range []series{c.ours.Values, c.theirs.Values} {
+		if len(runs) < 2 || slices.Max(runs)-slices.Min(runs) > difference {
+			return false
+		}
 	}
-	return "equal"
+	return max(c.ratio(), 1/c.ratio()) > noise
 }
 
-// String returns the ratio and the outcome, in Markdown.
+// String returns the ratio, and the verdict if there is one.
 func (c comparison) String() string {
-	return digits(c.ratio()) + ", " + strings.Replace(c.outcome(), "worse", "**worse**", 1)
-}
-
-// ratio returns the cell of a table that has the ratio of two figures, and the outcome.
-func (all results) ratio(ours, theirs string) (string, error) {
-	c, err := all.compare(ours, theirs)
-	if err != nil {
-		return "", err
+	switch {
+	case !c.decided():
+		return digits(c.ratio())
+	case c.ratio() > 1:
+		return digits(c.ratio()) + ", ahead"
 	}
-	return c.String(), nil
+	return digits(c.ratio()) + ", behind"
 }
 
 // row returns a row of a table that compares two figures.
@@ -130,15 +122,6 @@ func (all results) row(what, ours, reference, theirs string) (string, error) {
 		return "", err
 	}
 	return fmt.Sprintf("| %s | %v | %s | %v | %v |", what, c.ours, reference, c.theirs, c), nil
-}
-
-// spread returns the lowest and the highest value of a figure.
-func (all results) spread(path string) (string, error) {
-	f, err := all.figure(path)
-	if err != nil {
-		return "", err
-	}
-	return f.Unit.format(slices.Min(f.Values)) + " to " + f.Unit.format(slices.Max(f.Values)), nil
 }
 
 // pause returns the cells of a table for an interruption: the median, the worst, and the rounds.

@@ -8,9 +8,9 @@ import (
 
 const root = "../.." // the root of the repository
 
-var update = flag.Bool("update", false, "write the page, its chart and the figures of the README")
+var update = flag.Bool("update", false, "write the page and the figures of the README")
 
-// TestPage: the page, its chart and the README have the figures of the results.
+// TestPage: the page and the README have the figures of the results.
 func TestPage(t *testing.T) {
 	all, err := loadResults(root)
 	if err != nil {
@@ -35,16 +35,20 @@ func TestPage(t *testing.T) {
 func TestRow(t *testing.T) {
 	for _, c := range []struct {
 		unit         unit
-		ours, theirs float64
+		ours, theirs series
 		want         string
 	}{
-		{mbPerSec, 200, 100, "| a | 200 MB/s | b | 100 MB/s | 2.00, better |"},
-		{perSecond, 50, 100, "| a | 50.0/s | b | 100/s | 0.50, **worse** |"},
-		{millis, 2000, 100, "| a | 2.00 s | b | 100 ms | 20.0, **worse** |"},
-		{megabytes, 1, 2, "| a | 1.00 MB | b | 2.00 MB | 0.50, better |"},
-		{msPerMB, 1.04, 1, "| a | 1.04 ms/MB | b | 1.00 ms/MB | 1.04, equal |"},
+		{mbPerSec, series{190, 210}, series{100, 100}, "| a | 200 MB/s | b | 100 MB/s | 2.00, ahead |"},
+		{perSecond, series{50, 50}, series{90, 110}, "| a | 50.0/s | b | 100/s | 0.50, behind |"},
+		{millis, series{2000, 2000}, series{100, 100}, "| a | 2.00 s | b | 100 ms | 0.05, behind |"},
+		{megabytes, series{1, 1}, series{2, 2}, "| a | 1.00 MB | b | 2.00 MB | 2.00, ahead |"},
+		// No verdict: the difference is small, the runs of either side vary more, or there is only one.
+		{msPerMB, series{1, 1}, series{1.04, 1.04}, "| a | 1.00 ms/MB | b | 1.04 ms/MB | 1.04 |"},
+		{millis, series{120, 160}, series{168, 168}, "| a | 140 ms | b | 168 ms | 1.20 |"},
+		{millis, series{140, 140}, series{148, 188}, "| a | 140 ms | b | 168 ms | 1.20 |"},
+		{perSecond, series{200}, series{100}, "| a | 200/s | b | 100/s | 2.00 |"},
 	} {
-		all := results{"p": {Figures: figures{"x": {c.unit, series{c.ours}}, "y": {c.unit, series{c.theirs}}}}}
+		all := results{"p": {Figures: figures{"x": {c.unit, c.ours}, "y": {c.unit, c.theirs}}}}
 		if got, err := all.row("a", "p: x", "b", "p: y"); err != nil || got != c.want {
 			t.Errorf("got %q, %v, want %q", got, err, c.want)
 		}
