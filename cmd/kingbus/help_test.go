@@ -50,6 +50,7 @@ func TestEveryHelp(t *testing.T) {
 		for line := range strings.Lines(example) {
 			line, _, _ = strings.Cut(line, "#")
 			line, _, _ = strings.Cut(line, "|")
+			line, _, _ = strings.Cut(line, " > ")
 			words := strings.Fields(line)
 			if len(words) == 0 || words[0] != "kingbus" {
 				continue

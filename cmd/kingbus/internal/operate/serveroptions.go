@@ -51,6 +51,7 @@ func serverOptionsCommand(p cli.Process) *cobra.Command {
 		Short: "Print the source's settings as lines for the my.cnf of a replica",
 		Long:  serverOptionsHelp,
 		Example: `  kingbus server options --all | ssh r1 kingbus server install --options - --restart
+  umask 077
   kingbus server options --all --show-secrets > options.cnf
   kingbus server options db1 --user dba --password-file dba.pw`,
 		Args: cobra.MaximumNArgs(1),

@@ -13,7 +13,7 @@ import (
 func TestPermissionErrors(t *testing.T) {
 	f := &folder{t.TempDir()}
 	for cause, want := range map[syscall.Errno]string{
-		syscall.EACCES: userName(os.Geteuid()) + " lacks permissions", syscall.EROFS: "ReadWritePaths=" + f.dir + ":",
+		syscall.EACCES: userName(os.Geteuid()) + " lacks permissions", syscall.EROFS: "ReadWritePaths=" + f.dir + " ",
 	} {
 		if err := f.explain(cause); !errors.Is(err, cause) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
