@@ -217,6 +217,7 @@ recover_cluster() {
 	# The application waits, because the playbook must also find a replica's place in an empty binlog.
 	play setup -e kingbus_restart_source="$([ "$server" = mariadb ] && echo true || echo false)"
 	write_to 127.0.0.1
+	sed -i '/^SERVER_AUDIT$/d; /^CONNECTION_CONTROL$/d' behaviour # a backup knows only plugins that data or logins need
 	prints enabled property db1 kingbus UnitFileState
 	behave_alike
 	is_complete
