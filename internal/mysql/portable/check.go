@@ -69,6 +69,7 @@ func Check(ctx context.Context, text string, r Replica) (Checked, error) {
 		}
 	}
 	c.PluginDir = cmp.Or(r.PluginDir, state.Variables["plugin_dir"], server.Defaults["plugin_dir"])
+	c.Warnings = lacking(c.Text, lines, server)
 	masked := strings.Split(c.Text, "\n")
 	for i, line := range masked {
 		if library, is := strings.CutPrefix(line, needsLibrary); is {
@@ -126,12 +127,31 @@ func parse(text string) ([]optionfile.Line, error) {
 		return nil, errors.New("the options must be [mysqld] and at least one line after it: use the output of " +
 			"`kingbus server options --all`, and check that this command has succeeded")
 	}
+	if strings.Contains(text, firstLine) && !strings.Contains(text, lastLine) {
+		return nil, fmt.Errorf("the options are cut off, because they lack the line %q: run "+
+			"`kingbus server options --all` again, and check that it has succeeded", lastLine)
+	}
 	for _, l := range lines {
 		if !optionName.MatchString(l.Name) {
 			return nil, fmt.Errorf("line %d of the options does not begin with the name of an option", l.Number)
 		}
 	}
 	return lines, nil
+}
+
+// notCopied matches a comment of sysvar.Options.Remarks, with its further lines.
+var notCopied = regexp.MustCompile(`(?m)^# ([\w.]+) is not copied, because (.*(?:\n#   .*)*)`)
+
+// lacking returns a warning for each setting that the file only names, because nobody may have read its comments.
+func lacking(text string, lines []optionfile.Line, server *service.Server) (warnings []string) {
+	for _, m := range notCopied.FindAllStringSubmatch(text, -1) {
+		added := func(l optionfile.Line) bool { return server.Resolve(l).Variable == sysvar.OptionName(m[1]) }
+		if !slices.ContainsFunc(lines, added) {
+			warnings = append(warnings, fmt.Sprintf("the options lack %.100s, so check that this server has the "+
+				"source's value. It was not copied, because %.500s", m[1], strings.ReplaceAll(m[2], "\n#  ", "")))
+		}
+	}
+	return warnings
 }
 
 func (c *check) refuse(line int, format string, args ...any) {

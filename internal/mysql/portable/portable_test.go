@@ -179,6 +179,7 @@ func refusals(t *testing.T, r Replica, text string) {
 		contains(t, err.Error(), want...)
 	}
 	refused("", "has succeeded")
+	refused(text[:strings.Index(text, "loose_sql_mode")], "cut off")
 	refused(text+"\n!includedir /nonexistent", "includes a file")
 	refused(text+"\n[mysqld_safe]", "another group")
 	refused(text+"\nloose-skip-grant-tables\nsync-binlog=0\nskip-log-bin\nplugin_load_add=absent.so\n"+needsLibrary+
@@ -191,6 +192,20 @@ func refusals(t *testing.T, r Replica, text string) {
 	if _, err := Check(t.Context(), text+"\ndefault_time_zone=Europe/Berlin\nlower_case_table_names=1", r); err != nil {
 		t.Error(err)
 	}
+}
+
+// A backup keeps no init_connect, so a restored server would silently treat each login differently.
+func TestLacking(t *testing.T) {
+	remarks := sysvar.Options{NotCopied: []sysvar.NotCopied{
+		{Variable: "init_connect", Reason: sysvar.HasSecret}, {Variable: "ft_stopword_file", Reason: "it is a path"},
+	}}.Remarks()
+	text := "[mysqld]\nloose-ft-stopword-file = /added\n" + strings.Join(remarks, "\n")
+	lines, _ := parse(text)
+	got := lacking(text, lines, &service.Server{})
+	if len(got) != 1 {
+		t.Fatalf("%q", got)
+	}
+	contains(t, got[0], "init_connect", "--show-secrets")
 }
 
 func contains(t *testing.T, text string, parts ...string) {

@@ -22,6 +22,12 @@ import (
 // needsLibrary begins a comment that names a library. A copy of the data loads it, so no option has to.
 const needsLibrary = "# The source has installed "
 
+// These comments enclose the output, so that Check notices when a pipe or a full disk has cut it off.
+const (
+	firstLine = "# The options of the source begin here."
+	lastLine  = "# The options of the source end here."
+)
+
 // layout are the variables that must fit a data directory.
 var layout = []string{"lower_case_table_names", "innodb_page_size", "aria_block_size", "innodb_data_file_path"}
 
@@ -79,7 +85,7 @@ func Read(ctx context.Context, c instance.Conn, mysqld string, withSecrets bool)
 		out.Warnings = append(out.Warnings, "the server on "+s.Variables["hostname"]+" is read-only or replicates, so "+
 			"it may not be the source. Use this output only if that server has the options that applications need")
 	}
-	out.Lines = append(out.Lines, out.Remarks()...)
+	out.Lines = slices.Concat([]string{firstLine}, out.Lines, out.Remarks(), []string{lastLine})
 	return out, nil
 }
 
