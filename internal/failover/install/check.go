@@ -58,6 +58,11 @@ func (p *plan) ourOptions(o *service.Options) (ours []service.Option) {
 func (p *plan) refuseOverrides(future *service.Options) {
 	for _, ours := range p.ourOptions(future) {
 		last, _ := future.Last(ours.Variable)
+		// At MariaDB, a certificate turns TLS on, and a later skip_ssl turns it off again.
+		if ssl, set := future.Last("ssl"); ours.Variable == "ssl_cert" && set && !future.On("ssl") &&
+			slices.Index(future.All, ssl) > slices.Index(future.All, ours) {
+			last = ssl
+		}
 		if service.Same(last.Setting, ours.Setting) {
 			continue
 		}

@@ -134,6 +134,11 @@ func optionText(lines []string) string {
 
 // networkLines opens the server to the other machines, which needs the operator's consent.
 func (p *plan) networkLines() []string {
+	if p.now.On("skip_networking") && !p.standing.managed() {
+		closed, _ := p.now.Last("skip_networking")
+		p.refuse("%s turns skip_networking on, so other machines cannot reach the server. Check its accounts and "+
+			"your firewall, remove that option, and restart the server", closed.Place())
+	}
 	bound, _ := p.now.Last("bind_address")
 	remote := func(host string) bool {
 		return host == "" || host == "0.0.0.0" || host == "::" || !lookup.IsLoopback(strings.TrimSpace(host))

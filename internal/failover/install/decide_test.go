@@ -68,6 +68,7 @@ func decided(t *testing.T, maria bool, given files, changes ...change) string {
 		"slave_transaction_retries":      "10",
 		"read_only":                      "FALSE",
 		"log_bin":                        "",
+		"skip_networking":                "FALSE",
 	}}
 	f := facts{
 		Config: Config{
@@ -211,6 +212,9 @@ var cases = []struct {
 		"/etc/my.cnf:2 overrides sync_binlog = 1|my.cnf:4 overrides read_only|zzz.cnf:2|" +
 			"sorts before|!binlog_format",
 	},
+	{"TLS turned off later", false, files{myCnf: "skip-ssl"}, nil, "REFUSED|my.cnf:2 overrides ssl_cert"},
+	{"TLS turned off earlier", false, files{ownFile: "ssl=0"}, nil, "!REFUSED"},
+	{"no network", true, files{ownFile: "skip-networking"}, nil, "REFUSED|50-server.cnf:2|skip_networking"},
 	{"overridden secret", true, files{myCnf: "init_connect=hidden"}, []change{given}, "my.cnf:2|!secret|!hidden"},
 	{"too early", false, first, []change{restart}, "!start.cnf|server none|pending true|server prepare"},
 	{"no link", false, first, []change{followed, unlinked}, "pending true"},
