@@ -208,7 +208,8 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 		return
 	}
 	if len(o.Events) > 0 {
-		fmt.Fprintln(out, "if the server becomes a source, enable them again: ALTER DEFINER = … EVENT … ENABLE")
+		fmt.Fprintln(out, "if the server becomes a source, enable them again: ALTER DEFINER = … EVENT … ENABLE. "+
+			"They run only with event_scheduler = ON, which the saved settings lack")
 	}
 	for _, xid := range o.XA {
 		fmt.Fprintf(out, "WARNING: the XA transaction %s is prepared. It keeps its locks until XA COMMIT or "+
