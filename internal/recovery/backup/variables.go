@@ -22,7 +22,7 @@ func (d *donor) readVariables(ctx context.Context, conn instance.Conn) error {
 	if err == nil {
 		err = d.state.Add(ctx, conn, instance.Handshake)
 	}
-	d.changed, d.defaults = map[string]string{}, map[string]string{}
+	d.changed, d.defaults = switchedOn(d.state.Variables["version"], d.plugins), map[string]string{}
 	for name, value := range d.state.Variables {
 		if sysvar.IsSecret(name, value) {
 			value = withheld
@@ -36,6 +36,19 @@ func (d *donor) readVariables(ctx context.Context, conn instance.Conn) error {
 		}
 	}
 	return err
+}
+
+// switchedOn returns the options that have turned built-in plugins on. They have no variable, and no library to load.
+func switchedOn(version string, active instance.Libraries) map[string]string {
+	options := map[string]string{}
+	if library, has := active["federated"]; has && library == "" {
+		options["federated"] = "ON"
+	}
+	const native = "mysql_native_password" // the other versions cannot turn it off, or have it as a library
+	if strings.HasPrefix(version, "8.4.") && active.Has(native) {
+		options[native] = "ON"
+	}
+	return options
 }
 
 // writeVariables leaves the variables of the original server for the operator: all as a list, and the portable ones

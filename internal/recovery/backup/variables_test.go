@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/sysvar"
 )
 
@@ -27,5 +28,23 @@ loose_plugin_load_add = "auth_pam.so"` {
 		if !strings.Contains(remarks, name) || strings.Contains(text, "hidden") {
 			t.Errorf("%s: %s", name, text)
 		}
+	}
+}
+
+// Without the option, the accounts with that plugin could not log in after a disaster recovery.
+func TestSavedSwitches(t *testing.T) {
+	active := instance.Libraries{"mysql_native_password": "", "federated": "", "innodb": ""}
+	for version, want := range map[string]string{
+		"8.4.2":  "loose_federated = \"ON\"\nloose_mysql_native_password = \"ON\"\n",
+		"8.0.40": "loose_federated = \"ON\"\n",
+	} {
+		saved := switchedOn(version, active)
+		text := savedOptions(sysvar.Original{Variables: saved, Changed: slices.Collect(maps.Keys(saved))}, nil)
+		if _, got, _ := strings.Cut(text, "[mysqld]\n"); got != want {
+			t.Errorf("%s: %s", version, got)
+		}
+	}
+	if saved := switchedOn("8.4.2", instance.Libraries{"innodb": ""}); len(saved) > 0 {
+		t.Error(saved)
 	}
 }
