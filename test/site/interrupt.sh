@@ -35,8 +35,8 @@ set_up_interrupted() {
 	give_past
 	interrupt 'just after the first restart' after_first_restart
 	interrupt 'during prepare' during_prepare
-	interrupt 'between prepare and the second restart' has_reached 'Require that kingbus follows'
 	interrupt 'during the second restart' has_start_settings
+	interrupt 'before the copy' has_reached 'Look for a backup'
 	interrupt 'during the copy' is_copying
 	set_up
 }
