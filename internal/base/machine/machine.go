@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -43,11 +44,20 @@ type File struct {
 
 // ReadFile returns a file with its mode and its owner, so that Write can restore or change it.
 func ReadFile(path string) (File, error) {
-	info, err := os.Stat(path)
+	target, err := follow(path)
 	if err != nil {
 		return File{}, err
 	}
-	text, err := os.ReadFile(path)
+	file, err := os.OpenFile(target, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
+	if err != nil {
+		return File{}, err
+	}
+	defer func() { _ = file.Close() }() // only read
+	info, err := file.Stat()
+	if err != nil {
+		return File{}, err
+	}
+	text, err := io.ReadAll(file)
 	f := File{Path: path, Text: string(text), Mode: info.Mode().Perm()}
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
 		f.Owner = &Owner{int(stat.Uid), int(stat.Gid)}
@@ -55,12 +65,30 @@ func ReadFile(path string) (File, error) {
 	return f, err
 }
 
+// follow returns the target of a symbolic link, and any other path as it is. It refuses the link of another user,
+// who could make root read or replace any file with it.
+func follow(path string) (string, error) {
+	if info, _ := os.Lstat(path); info != nil && info.Mode()&fs.ModeSymlink != 0 {
+		if uid := int(info.Sys().(*syscall.Stat_t).Uid); uid != 0 && uid != os.Geteuid() {
+			return "", fmt.Errorf("%s is a symbolic link of the user %d: check its target, and run "+
+				"`chown -h root` on it", path, uid)
+		}
+		if target, err := filepath.EvalSymlinks(path); err == nil {
+			return target, nil
+		}
+		return "", fmt.Errorf("the target of the link %s: %w", path, fs.ErrNotExist)
+	}
+	return path, nil
+}
+
 // Write creates or replaces the file durably. Nobody sees it before it is complete, and has its owner and its
 // mode. A symbolic link stays, and its target is replaced. Missing directories get the mode 755.
 func (f File) Write() error {
-	path := f.Path
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target
+	path, err := follow(f.Path)
+	if errors.Is(err, fs.ErrNotExist) { // the file replaces a link that leads nowhere
+		path = f.Path
+	} else if err != nil {
+		return err
 	}
 	dir := filepath.Dir(path)
 	if err := makeDir(dir); err != nil {
