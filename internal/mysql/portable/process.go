@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"kingbus/internal/base/textfile"
@@ -30,7 +31,7 @@ func process(variables map[string]string, mysqld string) (c service.Command, sta
 	if !filepath.IsAbs(file) {
 		file = filepath.Join(variables["datadir"], file)
 	}
-	info, err := os.Stat(file)
+	info, err := os.Lstat(file)
 	var text string
 	if err == nil {
 		text, err = textfile.Read(file, 100)
@@ -49,6 +50,12 @@ func process(variables map[string]string, mysqld string) (c service.Command, sta
 	})
 	if err == nil && (at < 0 || uid == nil) {
 		err = fmt.Errorf("%s names the process %d, which is neither mysqld nor mariadbd", file, pid)
+	}
+	// Whoever has written the file could name any process in it.
+	if err == nil {
+		if writer := fmt.Sprint(info.Sys().(*syscall.Stat_t).Uid); writer != "0" && writer != uid[1] {
+			err = fmt.Errorf("%s names the process %d, which belongs to another user than that file", file, pid)
+		}
 	}
 	var owner *user.User
 	if err == nil {
