@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/service"
+	"kingbus/internal/settings/config"
 )
 
 const (
@@ -381,11 +382,15 @@ func (p *plan) planMemory() {
 	}
 	limit := n.Limit
 	if limit == 0 && n.Wanted > 0 && n.Wanted < n.Running {
-		limit = n.Wanted
 		f := p.files[n.Settings]
 		lines := "\n# By default, a node may use half of the machine's memory, which is too much beside a database.\n" +
 			"memory-limit: " + n.WantedText + "\n"
 		f.Text += lines
+		if !config.Sets(f.Text, "memory-limit") { // the node would not start again
+			p.warn("the node has no memory-limit, and %s cannot take that line at its end: set it there", n.Settings)
+			return
+		}
+		limit = n.Wanted
 		p.add(&p.settings, f, "# at the end of the file:"+lines)
 	}
 	if limit > 0 && limit != n.Running {

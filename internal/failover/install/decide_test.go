@@ -148,6 +148,10 @@ func waiting(leaderStarts bool) change {
 	return func(f *facts) { f.files[f.in(pendingFile)] = machine.File{Text: startText(leaderStarts)} }
 }
 
+func nodeHas(text string) change {
+	return func(f *facts) { f.files[settings] = machine.File{Path: settings, Text: text} }
+}
+
 func replica(user string) change {
 	return func(f *facts) { f.state.Channel, f.state.ReadOnly = instance.Channel{"Source_User": user}, true }
 }
@@ -170,6 +174,9 @@ var cases = []struct {
 		"zz-kingbus.cnf: max_relay|!sync_binlog|kingbus-handover.conf|memory-limit: 1|SET GLOBAL|" +
 			"server none, node needed",
 	},
+	{"empty memory-limit", true, nil, []change{nodeHas("memory-limit: ''\n")}, "!memory-limit: 1|node none|set it there"},
+	{"indented settings", true, nil, []change{nodeHas("  join: true\n")}, "!memory-limit: 1|node none|set it there"},
+	{"settings without a last line break", true, nil, []change{nodeHas("join: true")}, "memory-limit: 1"},
 	{"own size of the relay log", true, files{ownFile: "max-relay-log-size=1G"}, nil, "!zz-kingbus|!SET GLOBAL"},
 	{"loopback", true, files{ownFile: "bind-address=127.0.0.1,::1"}, nil, "REFUSED|50-server.cnf:2|--bind-address"},
 	{

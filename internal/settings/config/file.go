@@ -92,6 +92,12 @@ func readFile(name string) (*settingsFile, error) {
 	return parseFile(name, textfile.Unix(text))
 }
 
+// Sets reports whether a text is a valid YAML file with a key.
+func Sets(text, key string) bool {
+	f, err := parseFile("", textfile.Unix(text))
+	return err == nil && f.values[key].text != ""
+}
+
 // looseSpaceRE matches the spaces around values and comments. Web pages and word processors put
 // no-break spaces there, which YAML takes for text.
 var looseSpaceRE = regexp.MustCompile(`(?m)(?:^|[:,\[-])[ \x{a0}]+|[ \x{a0}]+(?:#|\r?$)`)
