@@ -77,9 +77,9 @@ func TestFutureServer(t *testing.T) {
 		"--datadir=/other --read-only=0":     "", // only a warning
 		"--log-bin=" + logs + "/old.log":     "the old binlog",
 		"--innodb-log-group-home-dir=/other": "innodb_log_group_home_dir",
-		"--loose-lower-case-table-names=0":   "needs lower_case_table_names = 1:",
+		"--loose-lower-case-table-names=0":   "needs lower_case_table_names = 1: add that at the end of /etc/",
 		"--read_only=off":                    "needs read_only = ON:",
-		"--server-id=7":                      "needs a server_id",
+		"--server-id=7":                      "`kingbus server install --before-copy`",
 	} {
 		t.Run(want, func(t *testing.T) {
 			f := futureServer{Into: Into{Dir: "/no such/data", Replica: true}}

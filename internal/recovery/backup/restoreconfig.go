@@ -91,10 +91,23 @@ func (f futureServer) accept(p *Plan) error {
 	}
 	err := f.checkOutside()
 	if needs := f.needs(*p); len(needs) > 0 {
-		err = errors.Join(err, fmt.Errorf("the server's configuration needs %s: change its option files, and run "+
-			"the command again", strings.Join(needs, ", ")))
+		err = errors.Join(err, fmt.Errorf("the server's configuration needs %s: %s, and run the command again",
+			strings.Join(needs, ", "), f.remedy()))
 	}
 	return err
+}
+
+// remedy says how the server gets what it needs. The last lines of my.cnf override the files that it includes.
+func (f futureServer) remedy() string {
+	file := "/etc/mysql/my.cnf"
+	if _, err := os.Stat(file); err != nil {
+		file = "/etc/my.cnf"
+	}
+	text := "add that at the end of " + file + ", under [mysqld]"
+	if f.Replica {
+		text += " (or run `kingbus server install --before-copy` with the source's --options)"
+	}
+	return text
 }
 
 // advise says which keys and plugins the server needs that its data directory does not give it.
