@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -125,14 +124,19 @@ func (s siteSteps) restoreSource() {
 		"kingbus server install --options /var/lib/mysql/kingbus-options.cnf --bind-address 0.0.0.0 --restart")
 }
 
+// shortAddress returns HOST[:PORT].
+func shortAddress(s mysqlctl.Server) string {
+	if s.Port == 3306 && !strings.Contains(s.Host, ":") {
+		return s.Host
+	}
+	return s.Address()
+}
+
 // prepare returns the command that prepares the source and some replicas.
 func (s siteSteps) prepare(replicas []mysqlctl.Server, flags ...string) string {
 	words := []string{"server prepare"}
 	for _, server := range append([]mysqlctl.Server{s.source}, replicas...) {
-		name := server.Address()
-		if server.Port == 3306 && !strings.Contains(server.Host, ":") {
-			name = server.Host
-		}
+		name := shortAddress(server)
 		if server.Name != "" && server.Name != name {
 			name = server.Name + "=" + name
 		}
@@ -143,13 +147,13 @@ func (s siteSteps) prepare(replicas []mysqlctl.Server, flags ...string) string {
 
 func (s siteSteps) rebuildReplicas() {
 	const backup = "--backup-password-file backup.pw"
-	var names []string
+	var addresses []string
 	if s.maria { // its settings that block writes need a cluster that manages it
 		s.add("Prepare the source. DBA is your administrator", s.here, s.prepare(nil, backup))
 		s.add("Complete its settings", s.source.Host, "kingbus server install --restart")
 	}
 	for _, r := range s.replicas {
-		names = append(names, r.Name)
+		addresses = append(addresses, shortAddress(r))
 		install := "kingbus server options --all --show-secrets | ssh " + input.Shell(r.Host) +
 			" kingbus server install --options - --bind-address 0.0.0.0"
 		if s.maria {
@@ -164,7 +168,7 @@ func (s siteSteps) rebuildReplicas() {
 				`GRANT ALL ON *.* TO DBA WITH GRANT OPTION"`)
 	}
 	s.add("Prepare the servers. DBA is your administrator", s.here, s.prepare(s.replicas, backup))
-	from := strings.Join(append(names, cmp.Or(s.source.Name, s.source.Host)), ",")
+	from := strings.Join(append(addresses, shortAddress(s.source)), ",")
 	var commands []string
 	for i, server := range append([]mysqlctl.Server{s.source}, s.replicas...) {
 		schedule := "kingbus backup schedule --compare --from " + input.Shell(from)

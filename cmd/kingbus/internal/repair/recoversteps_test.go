@@ -1,0 +1,26 @@
+package repair
+
+import (
+	"slices"
+	"testing"
+
+	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/failover/mysqlctl"
+)
+
+// TestScheduleStep: a backup finds its servers by their addresses, and does not know their names.
+func TestScheduleStep(t *testing.T) {
+	var got []string
+	siteSteps{
+		m: &newMachine{Setup: &cli.Setup{}}, here: "db1",
+		source:   mysqlctl.Server{Name: "main", Host: "db1", Port: 3306},
+		replicas: []mysqlctl.Server{{Name: "spare", Host: "r1", Port: 3310}},
+		add:      func(_, _ string, commands ...string) { got = commands },
+	}.rebuildReplicas()
+	if want := []string{
+		"kingbus backup schedule --compare --from r1:3310,db1 --password-file backup.pw",
+		"ssh r1 kingbus backup schedule --compare --from r1:3310,db1 --now --password-file - < backup.pw",
+	}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
