@@ -3,6 +3,7 @@ package binlogs
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -16,6 +17,8 @@ import (
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/base/machine"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/store"
 )
 
 // scheduling is a machine in a directory. `make deb-check` runs the command under systemd.
@@ -196,6 +199,26 @@ func TestScheduleObstacles(t *testing.T) {
 		_, _, err := x.run(s, false)
 		if err == nil || !strings.Contains(err.Error(), want) || !maps.Equal(x.files(), before) || len(x.enabled) > 1 {
 			t.Errorf("want %q and no change, got %v", want, err)
+		}
+	}
+}
+
+func TestScheduleKey(t *testing.T) {
+	for _, fits := range []bool{true, false} {
+		x := newScheduling(t, "file:///srv/archive")
+		key, _ := age.GenerateX25519Identity()
+		if fits {
+			key, _ = age.ParseX25519Identity(x.key)
+		}
+		a := archive.New(archive.Config{
+			Store: store.Folder(x.root + "/srv/archive"), Recipients: []age.Recipient{key.Recipient()},
+		})
+		if err := a.Save(t.Context(), archive.Writer{Generation: 1, Node: "n1"}, archive.Saved{}); err != nil {
+			t.Fatal(err)
+		}
+		r, _, err := x.run(schedule{from: []string{"r1"}, passwordFile: "-"}, false)
+		if r.Changed != fits || !fits && !strings.Contains(fmt.Sprint(err), "does not open the archive") {
+			t.Errorf("the key fits: %t; got %+v, %v", fits, r, err)
 		}
 	}
 }

@@ -23,6 +23,8 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/store"
 )
 
 // The units, the playbook and the sites that were set up by hand all use these paths.
@@ -78,12 +80,11 @@ func (s *schedule) mayReplace(part, difference string) bool {
 
 // existing returns the text of a file, or nil if there is none.
 func (s *schedule) existing(path string) (*string, error) {
-	content, err := os.ReadFile(s.root + path)
+	f, err := machine.ReadFile(s.root + path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil //nolint:nilnil // a missing file is the usual case
 	}
-	text := string(content)
-	return &text, err
+	return &f.Text, err
 }
 
 // planFile notes the state of a file, and writes f.Text unless old has it. shown is that text without secrets.
@@ -133,12 +134,13 @@ func (s *schedule) planSecret(path, secret, part, what string, meaning func(stri
 	})
 }
 
-func (s *schedule) planFiles(ctx context.Context, archive config.Archive) error {
+func (s *schedule) planFiles(ctx context.Context, cfg config.Archive) error {
 	// This checks the address and the keys. It does not connect.
-	if _, _, err := node.OpenArchive(ctx, archive, nil); err != nil {
+	opened, _, err := node.OpenArchive(ctx, cfg, nil)
+	if err != nil {
 		return cli.WithCode(cli.ExitUsage, err)
 	}
-	key, _, err := archive.ReadIdentities()
+	key, _, err := cfg.ReadIdentities()
 	if err != nil {
 		return err
 	}
@@ -147,12 +149,29 @@ func (s *schedule) planFiles(ctx context.Context, archive config.Archive) error 
 			"archive without encryption, give --unencrypted")
 	}
 	if key != "" {
+		if err := s.checkKey(ctx, enroll.ArchiveDir(cfg.URL), opened); err != nil {
+			return err
+		}
 		err = s.planSecret(scheduleKey, key, "archive", "key", func(text string) string {
 			return strings.TrimSpace(textfile.Trim(text))
 		})
 	}
 	// The settings come last, because the service does not start without them.
-	return errors.Join(err, s.planPassword(), s.planDropIn(enroll.ArchiveDir(archive.URL)), s.planSettings(archive))
+	return errors.Join(err, s.planPassword(), s.planDropIn(enroll.ArchiveDir(cfg.URL)), s.planSettings(cfg))
+}
+
+// checkKey refuses a key that is known not to fit. It does not ask a bucket, because only the service has its login.
+func (s *schedule) checkKey(ctx context.Context, dir string, opened *archive.Archive) error {
+	if dir == "" {
+		return nil
+	}
+	folder := archive.New(archive.Config{Store: store.Folder(s.root + dir)})
+	needed, _ := folder.PresentKeys(ctx) // on an NFS share, root may not be allowed to read
+	if len(needed) > 0 && !archive.ShareKey(needed, opened.IdentityIDs()) {
+		return cli.UsageError("the key does not open the archive: give --archive-identity-file with the private key "+
+			"whose public key ends with %s", strings.Join(needed, " or "))
+	}
+	return nil
 }
 
 func (s *schedule) planPassword() error {
@@ -252,13 +271,13 @@ func (s *schedule) update(w wanted, old string) string {
 }
 
 // wantedVariables returns the variables of a new backup.env, or those that an existing one should have.
-func (s *schedule) wantedVariables(archive config.Archive, exists bool) ([]wanted, error) {
-	all := []wanted{{"KINGBUS_ARCHIVE", archive.URL, "archive"}}
-	if archive.IdentityFile != "" {
+func (s *schedule) wantedVariables(cfg config.Archive, exists bool) ([]wanted, error) {
+	all := []wanted{{"KINGBUS_ARCHIVE", cfg.URL, "archive"}}
+	if cfg.IdentityFile != "" {
 		all = append(all, wanted{"KINGBUS_ARCHIVE_IDENTITY_FILE", scheduleKey, "archive"})
 	}
-	if archive.Recipients != "" {
-		all = append(all, wanted{"KINGBUS_ARCHIVE_RECIPIENT", archive.Recipients, "archive"})
+	if cfg.Recipients != "" {
+		all = append(all, wanted{"KINGBUS_ARCHIVE_RECIPIENT", cfg.Recipients, "archive"})
 	}
 	options := "--from " + strings.Join(s.from, ",") + " --password-file " + schedulePassword
 	if s.unencrypted {
@@ -272,7 +291,7 @@ func (s *schedule) wantedVariables(archive config.Archive, exists bool) ([]wante
 	// An existing file may have its own login for the bucket, with fewer permissions than that of the node.
 	given := s.environmentFile != ""
 	told := slices.Contains(s.replace, "environment") || slices.Contains(s.replace, "all")
-	if !given && (exists && !told || enroll.ArchiveDir(archive.URL) != "") {
+	if !given && (exists && !told || enroll.ArchiveDir(cfg.URL) != "") {
 		return all, nil
 	}
 	text, err := textfile.Read(cmp.Or(s.environmentFile, s.root+nodeEnvironment), textfile.MaxSize)
@@ -295,12 +314,12 @@ func (s *schedule) wantedVariables(archive config.Archive, exists bool) ([]wante
 
 // planSettings plans backup.env. Of several assignments of a variable, it changes only the first one, because people
 // override the generated lines with later ones.
-func (s *schedule) planSettings(archive config.Archive) error {
+func (s *schedule) planSettings(cfg config.Archive) error {
 	old, err := s.existing(scheduleSettings)
 	if err != nil {
 		return err
 	}
-	all, err := s.wantedVariables(archive, old != nil)
+	all, err := s.wantedVariables(cfg, old != nil)
 	if err != nil {
 		return err
 	}
