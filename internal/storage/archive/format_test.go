@@ -122,7 +122,7 @@ func writeGolden(t *testing.T, key *age.X25519Identity) {
 			t.Fatal(err)
 		}
 	}
-	if err := a.PutSettings(t.Context(), writer, goldenSettings); err != nil {
+	if err := a.Save(t.Context(), writer, Saved{Settings: goldenSettings}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -172,13 +172,7 @@ func TestSettings(t *testing.T) {
 	}
 	m := newMemory()
 	c := Config{Store: m}
-	if err := New(
-		c,
-	).PutSettings(
-		t.Context(),
-		writer,
-		meta.Settings{},
-	); !errors.Is(err, ErrNoRecipient) ||
+	if err := New(c).Save(t.Context(), writer, Saved{}); !errors.Is(err, ErrNoRecipient) ||
 		len(m.objects) > 0 {
 		t.Errorf("settings without a recipient: %v", err)
 	}
@@ -191,7 +185,7 @@ func TestSettings(t *testing.T) {
 			Revision: revision,
 			Values:   map[string]json.RawMessage{"account/root": json.RawMessage(`{"password":"secret"}`)},
 		}
-		if err := New(c).PutSettings(t.Context(), writer, s); err != nil {
+		if err := New(c).Save(t.Context(), writer, Saved{Settings: s}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -205,11 +199,7 @@ func TestSettings(t *testing.T) {
 	}
 	for _, ids := range [][]age.Identity{nil, {other}} {
 		c.Identities = ids
-		if _, err := New(
-			c,
-		).Settings(
-			t.Context(),
-		); !errors.Is(err, ErrNoIdentity) ||
+		if _, err := New(c).Settings(t.Context()); !errors.Is(err, ErrNoIdentity) ||
 			!strings.Contains(err.Error(), "--archive-identity-file") {
 			t.Errorf("%d identities: %v", len(ids), err)
 		}

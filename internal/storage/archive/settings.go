@@ -58,11 +58,6 @@ func parseSettingsObject(o store.Object) (settingsObject, bool) {
 		folder && ok && err == nil && strings.HasPrefix(rest, "-t") && strings.HasSuffix(rest, ".json.age")
 }
 
-// PutSettings is Save without the settings of the nodes.
-func (a *Archive) PutSettings(ctx context.Context, w Writer, s meta.Settings) error {
-	return a.Save(ctx, w, Saved{Settings: s})
-}
-
 // Save stores the settings, encrypted, and removes older ones. It keeps
 // older ones that are encrypted only for keys that this node does not know.
 func (a *Archive) Save(ctx context.Context, w Writer, s Saved) error {

@@ -213,7 +213,7 @@ func Archived(t *testing.T, s *stream.Stream, missing ...string) (a *archive.Arc
 	); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.PutSettings(t.Context(), w, s.Settings()); err != nil {
+	if err := a.Save(t.Context(), w, archive.Saved{Settings: s.Settings()}); err != nil {
 		t.Fatal(err)
 	}
 	if err := (&archive.StateWriter{Archive: a, Writer: w}).Put(t.Context(), archive.State{}); err != nil {

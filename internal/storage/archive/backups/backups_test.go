@@ -24,7 +24,6 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/test/kit/archivetest"
@@ -170,7 +169,7 @@ func TestKeyLeftOut(t *testing.T) {
 	s, spare := open(at, must(age.GenerateX25519Identity())), open(at, must(age.GenerateX25519Identity()))
 	both := []age.Recipient{s.archive.Recipients[0], spare.archive.Recipients[0]}
 	node := archive.New(archive.Config{Store: at, Recipients: both})
-	ok(t, node.PutSettings(t.Context(), archive.Writer{Generation: 1, Node: "n1"}, meta.Settings{}))
+	ok(t, node.Save(t.Context(), archive.Writer{Generation: 1, Node: "n1"}, archive.Saved{}))
 	u := must(s.Begin(t.Context(), false))
 	defer u.Close()
 	if len(u.LeftOut) != 1 || u.LeftOut[0] != spare.keys()[0] {
@@ -188,7 +187,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	s := open(store.Folder(at), key)
-	ok(t, s.archive.PutSettings(ctx, archive.Writer{Generation: 1, Node: "n1"}, meta.Settings{}))
+	ok(t, s.archive.Save(ctx, archive.Writer{Generation: 1, Node: "n1"}, archive.Saved{}))
 	refused := func(s *Store, dir string, report Progress, want string) {
 		t.Helper()
 		if _, err := create(ctx, s, dir, report); err == nil || !strings.Contains(err.Error(), want) {

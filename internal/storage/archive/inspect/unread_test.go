@@ -18,7 +18,6 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/test/kit/archivetest"
@@ -45,7 +44,7 @@ func filled(t *testing.T, dir, compression string, encrypted bool) *archive.Arch
 		key, err := age.GenerateX25519Identity()
 		must(err)
 		a.Recipients, a.Identities = []age.Recipient{key.Recipient()}, []age.Identity{key}
-		must(a.PutSettings(t.Context(), by, meta.Settings{}))
+		must(a.Save(t.Context(), by, archive.Saved{}))
 	}
 	w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1_700_000_000}
 	for i := 1; i <= 3; i++ {
