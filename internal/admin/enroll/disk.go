@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+
+	"kingbus/internal/base/machine"
 )
 
 // RetainSize returns the setting retain-size for a disk: half of its free bytes. The other half is for
@@ -43,7 +45,7 @@ func (m Machine) ArchiveWarnings(address string) []string {
 		}
 	}
 	for _, dir := range dirs {
-		if info, err := os.Stat(dir); err == nil && !m.Service.mayWrite(info) {
+		if info, err := os.Stat(dir); err == nil && !mayWrite(*m.Service, info) {
 			return []string{fmt.Sprintf("the owner and the mode of %s do not let the user kingbus (id %d) write, so "+
 				"the archive fails while this node leads. On all nodes, add that user to a group with the same id. "+
 				"Give %s and all its files to that group, with the mode 2770 for directories, and restart the nodes "+
@@ -53,8 +55,8 @@ func (m Machine) ArchiveWarnings(address string) []string {
 	return nil
 }
 
-// mayWrite reports whether the mode of a directory lets the account list and create files.
-func (a Account) mayWrite(dir fs.FileInfo) bool {
+// mayWrite reports whether the mode of a directory lets a user list and create files.
+func mayWrite(a machine.Owner, dir fs.FileInfo) bool {
 	owner, ok := dir.Sys().(*syscall.Stat_t)
 	mode := dir.Mode().Perm()
 	switch {

@@ -6,15 +6,17 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"kingbus/internal/base/machine"
 )
 
 // TestArchiveWarnings: the package lets each machine choose the id of its user, and NFS compares ids.
 func TestArchiveWarnings(t *testing.T) {
 	uid, gid := os.Getuid(), os.Getgid()
-	owner, stranger := Account{UID: uid, GID: gid}, Account{UID: uid + 1, GID: gid + 1}
-	member := Account{UID: uid + 1, GID: gid + 1, Groups: []int{gid}}
+	owner, stranger := machine.Owner{UID: uid, GID: gid}, machine.Owner{UID: uid + 1, GID: gid + 1}
+	member := machine.Owner{UID: uid + 1, GID: gid + 1, Groups: []int{gid}}
 	for _, tc := range []struct {
-		service    Account
+		service    machine.Owner
 		top, below fs.FileMode
 		warnings   int
 	}{

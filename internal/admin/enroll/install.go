@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/keys"
+	"kingbus/internal/base/machine"
 	"kingbus/internal/settings/config"
 )
 
@@ -83,13 +84,13 @@ func (m Machine) Install(b Bundle, l Local, now time.Time) (err error) {
 		return err
 	}
 	parent := filepath.Dir(m.Settings)
-	if err := errors.Join(m.give(cfg.DataDir), m.writeEnvironment(b.Environment), syncDir(parent)); err != nil {
+	if err := errors.Join(m.give(cfg.DataDir), m.writeEnvironment(b.Environment), machine.SyncDir(parent)); err != nil {
 		return err
 	}
 	if err := os.Rename(staged, m.Settings); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(m.Keys()), syncDir(parent))
+	return errors.Join(machine.SyncDir(m.Keys()), machine.SyncDir(parent))
 }
 
 // removeUnused removes the keys of an Install that has not completed. The rename keeps an interruption
@@ -162,7 +163,7 @@ func (m Machine) writeKeys(dir string, files map[string][]byte) error {
 		}
 	}
 	return errors.Join(m.give(filepath.Join(dir, nodeCert)), m.give(renewed), m.share(renewed, 0o750),
-		m.share(dir, 0o750), syncDir(renewed), syncDir(dir))
+		m.share(dir, 0o750), machine.SyncDir(renewed), machine.SyncDir(dir))
 }
 
 // writeEnvironment writes the file with the variables for the service, unless it exists. systemd reads it
@@ -171,10 +172,10 @@ func (m Machine) writeEnvironment(variables map[string]string) error {
 	var text []byte
 	for _, name := range bucketVariables() {
 		if value := variables[name]; value != "" {
-			text = fmt.Appendf(text, "%s=%q\n", name, value)
+			text = fmt.Appendln(text, machine.Assignment(name, value))
 		}
 	}
-	path := m.beside("environment")
+	path := m.Environment()
 	if _, err := os.Lstat(path); text == nil || !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"kingbus/internal/base/machine"
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/settings/config"
 )
@@ -19,14 +20,7 @@ type Machine struct {
 	// Settings is the absolute path of the node's YAML file. The other files are beside it.
 	Settings string
 	// Service is the account that runs the node. If it is nil, that is the account of this process.
-	Service *Account
-}
-
-// Account is a user and its group.
-type Account struct {
-	UID, GID int
-	// Groups are the other groups of the user.
-	Groups []int
+	Service *machine.Owner
 }
 
 // Instance returns the name of the node among several on this machine, or "" for kingbus.yaml.
@@ -164,7 +158,7 @@ func (m Machine) Finish() error {
 	if err := os.Remove(m.progressFile()); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(m.Settings))
+	return machine.SyncDir(filepath.Dir(m.Settings))
 }
 
 // joinLines are in the settings of each node whose cluster exists.
@@ -196,7 +190,7 @@ func (m Machine) replace(path string, content []byte) error {
 	if err := os.Rename(tmp, path); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(path))
+	return machine.SyncDir(filepath.Dir(path))
 }
 
 // write creates a file that the service can read, and that only this process's account can change.
@@ -243,12 +237,4 @@ func (m Machine) GiveAll(dir string) error {
 		}
 		return err
 	}), root.Close())
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

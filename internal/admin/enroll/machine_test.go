@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/base/machine"
 	"kingbus/internal/settings/config"
 	"kingbus/test/kit/need"
 )
@@ -91,7 +92,7 @@ func TestBundleOf(t *testing.T) {
 	}
 
 	m, l = newMachine(t)
-	m.Service = &Account{UID: os.Getuid(), GID: os.Getgid()}
+	m.Service = &machine.Owner{UID: os.Getuid(), GID: os.Getgid()}
 	check(t, m.Install(got, l, time.Now()))
 	for name, want := range map[string]fs.FileMode{
 		"kingbus.yaml": 0o640, "environment": 0o600, "keys": 0o750, "keys/ca-key.pem": 0o640, "keys/tls": 0o750,

@@ -18,9 +18,13 @@ import (
 )
 
 // Owner is the user and the group of a file or a process.
-type Owner struct{ UID, GID int }
+type Owner struct {
+	UID, GID int
+	// Groups are all groups of the user. A file has none.
+	Groups []int
+}
 
-// OwnerOf returns a user with its primary group. name may be a number.
+// OwnerOf returns a user with its groups. name may be a number.
 func OwnerOf(name string) (*Owner, error) {
 	u, err := user.Lookup(name)
 	if _, notNumber := strconv.Atoi(name); err != nil && notNumber == nil {
@@ -31,7 +35,14 @@ func OwnerOf(name string) (*Owner, error) {
 	}
 	uid, uidErr := strconv.Atoi(u.Uid)
 	gid, gidErr := strconv.Atoi(u.Gid)
-	return &Owner{uid, gid}, errors.Join(uidErr, gidErr)
+	o := &Owner{UID: uid, GID: gid}
+	groups, _ := u.GroupIds() // the primary group is usually enough
+	for _, group := range groups {
+		if id, err := strconv.Atoi(group); err == nil {
+			o.Groups = append(o.Groups, id)
+		}
+	}
+	return o, errors.Join(uidErr, gidErr)
 }
 
 // File is a small file with its content.
@@ -60,7 +71,7 @@ func ReadFile(path string) (File, error) {
 	text, err := io.ReadAll(file)
 	f := File{Path: path, Text: string(text), Mode: info.Mode().Perm()}
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
-		f.Owner = &Owner{int(stat.Uid), int(stat.Gid)}
+		f.Owner = &Owner{UID: int(stat.Uid), GID: int(stat.Gid)}
 	}
 	return f, err
 }
@@ -110,7 +121,7 @@ func (f File) Write() error {
 	if err := os.Rename(tmp.Name(), path); err != nil {
 		return err
 	}
-	return syncDir(dir)
+	return SyncDir(dir)
 }
 
 // Remove removes a file durably. A missing file is no error.
@@ -121,7 +132,7 @@ func Remove(path string) error {
 	case err != nil:
 		return err
 	}
-	return syncDir(filepath.Dir(path))
+	return SyncDir(filepath.Dir(path))
 }
 
 // makeDir ignores the umask, because services read these directories under their own users.
@@ -135,10 +146,11 @@ func makeDir(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
-	return errors.Join(os.Chmod(dir, 0o755), syncDir(filepath.Dir(dir)))
+	return errors.Join(os.Chmod(dir, 0o755), SyncDir(filepath.Dir(dir)))
 }
 
-func syncDir(dir string) error {
+// SyncDir makes the names in a directory durable.
+func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err

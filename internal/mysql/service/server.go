@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -141,13 +140,8 @@ func asUser(name string) (*syscall.SysProcAttr, error) {
 		return nil, err
 	}
 	c := &syscall.Credential{Uid: uint32(o.UID), Gid: uint32(o.GID)}
-	if u, err := user.Lookup(name); err == nil {
-		groups, _ := u.GroupIds() // the primary group is usually enough
-		for _, group := range groups {
-			if id, err := strconv.ParseUint(group, 10, 32); err == nil {
-				c.Groups = append(c.Groups, uint32(id))
-			}
-		}
+	for _, id := range o.Groups {
+		c.Groups = append(c.Groups, uint32(id))
 	}
 	return &syscall.SysProcAttr{Credential: c}, nil
 }

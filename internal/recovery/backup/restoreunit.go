@@ -3,8 +3,9 @@ package backup
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"strings"
+
+	"kingbus/internal/base/machine"
 )
 
 // unit is the systemd unit that is started on the restored data. The zero value is none.
@@ -15,12 +16,7 @@ type unit struct {
 }
 
 func systemctl(ctx context.Context, verb string, units ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, "systemctl", append([]string{verb, "--"}, units...)...).CombinedOutput()
-	text := strings.TrimSpace(string(out))
-	if err != nil {
-		return "", fmt.Errorf("`systemctl %s %s` has failed: %w: %s", verb, strings.Join(units, " "), err, text)
-	}
-	return text, nil
+	return machine.Systemctl(ctx, append([]string{verb, "--"}, units...)...)
 }
 
 // findUnit refuses a unit that cannot be started on the restored data.

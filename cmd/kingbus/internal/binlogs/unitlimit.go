@@ -35,11 +35,7 @@ func newUnitLimit(p cli.Process) *unitLimit {
 		}
 		return limit > 0 && limit < unitTime
 	})
-	for _, entry := range p.Environ {
-		if socket, found := strings.CutPrefix(entry, "NOTIFY_SOCKET="); found {
-			l.socket = socket
-		}
-	}
+	l.socket = p.Getenv("NOTIFY_SOCKET")
 	return l
 }
 

@@ -3,6 +3,7 @@ package cli
 import (
 	"io"
 	"slices"
+	"strings"
 
 	"kingbus/internal/storage/archive/store"
 )
@@ -31,6 +32,16 @@ type Process struct {
 func (p Process) ForRun(args []string) Process {
 	p.completing, p.doubts = slices.ContainsFunc(args, isCompletion), &doubtList{}
 	return p
+}
+
+// Getenv returns the last value of a variable, or "".
+func (p Process) Getenv(name string) (value string) {
+	for _, variable := range p.Environ {
+		if rest, is := strings.CutPrefix(variable, name+"="); is {
+			value = rest
+		}
+	}
+	return value
 }
 
 // Packaged is the settings file of the Debian package.

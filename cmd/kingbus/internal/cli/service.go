@@ -3,13 +3,10 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/user"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
 
 	"kingbus/internal/admin/enroll"
@@ -20,26 +17,14 @@ import (
 
 // serviceAccount returns the account of the package's service, if that service reads the settings and this
 // process may set it up. Otherwise it returns nil.
-func serviceAccount(settings string) *enroll.Account {
+func serviceAccount(settings string) *machine.Owner {
 	if os.Geteuid() != 0 || filepath.Dir(settings) != filepath.Dir(Packaged) ||
 		filepath.Ext(settings) != InstanceExt {
 		return nil
 	}
-	u, err := user.Lookup("kingbus")
+	account, err := machine.OwnerOf("kingbus")
 	if err != nil { // the package is not installed
 		return nil
-	}
-	uid, uidErr := strconv.Atoi(u.Uid)
-	gid, gidErr := strconv.Atoi(u.Gid)
-	if errors.Join(uidErr, gidErr) != nil {
-		return nil
-	}
-	account := &enroll.Account{UID: uid, GID: gid}
-	groups, _ := u.GroupIds() // only a warning depends on them
-	for _, group := range groups {
-		if id, err := strconv.Atoi(group); err == nil {
-			account.Groups = append(account.Groups, id)
-		}
 	}
 	return account
 }

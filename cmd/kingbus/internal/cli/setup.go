@@ -129,13 +129,7 @@ func (s *Setup) settingsFile() (string, error) {
 	case name != "":
 		return filepath.Abs(filepath.Join(filepath.Dir(s.Process.Settings), name+InstanceExt))
 	}
-	variable := ""
-	for _, kv := range s.Process.Environ {
-		if value, is := strings.CutPrefix(kv, "KINGBUS_CONFIG="); is {
-			variable = value
-		}
-	}
-	return filepath.Abs(cmp.Or(file, variable, s.Process.Settings))
+	return filepath.Abs(cmp.Or(file, s.Process.Getenv("KINGBUS_CONFIG"), s.Process.Settings))
 }
 
 // Local returns the settings of this machine. It checks that the node could start with them.

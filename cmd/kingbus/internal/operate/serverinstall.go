@@ -145,13 +145,13 @@ func (in *installation) findNode(cmd *cobra.Command, ask func() (*cli.Client, er
 			return cli.WithCode(cli.ExitUsage, err)
 		}
 	}
-	m := enroll.Machine{Settings: cmp.Or(file, environValue(in.p.Environ, "KINGBUS_CONFIG"), in.p.Settings)}
+	m := enroll.Machine{Settings: cmp.Or(file, in.p.Getenv("KINGBUS_CONFIG"), in.p.Settings)}
 	cfg, err := nodeSettings(m)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	isLocal := err == nil && m.Settings != "" && m.Stage(cfg.DataDir) != enroll.StageNone
-	if isLocal || cmd.Flags().Changed("admin") || environValue(in.p.Environ, "KINGBUS_ADMIN") != "" {
+	if isLocal || cmd.Flags().Changed("admin") || in.p.Getenv("KINGBUS_ADMIN") != "" {
 		c, err := ask()
 		if err != nil {
 			return err
@@ -163,15 +163,6 @@ func (in *installation) findNode(cmd *cobra.Command, ask func() (*cli.Client, er
 	}
 	in.Node, err = localNode(cmd.Context(), m, cfg, in.memory)
 	return err
-}
-
-func environValue(environ []string, name string) (value string) {
-	for _, variable := range environ {
-		if rest, is := strings.CutPrefix(variable, name+"="); is {
-			value = rest
-		}
-	}
-	return value
 }
 
 // nodeSettings returns the settings of a node, with the memory limit that its unit may get from the environment.
