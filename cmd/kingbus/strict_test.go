@@ -24,6 +24,9 @@ func TestStrict(t *testing.T) {
 			"GET /servers": `[{"name": "db1", "state": {}, "findings": [` + findings + `]}]`,
 		}
 	}
+	remarked := checked("yes", "", "backups")
+	remarked["GET /check"] = strings.Replace(remarked["GET /check"], `"unused"`,
+		`"remarks": [{"id": "never_compared"}, {"id": "tables_not_compared", "unknown": true}], "unused"`, 1)
 	replay := "restore replay 127.0.0.1:1 --to latest --user a --dry-run --password-file " + writeFile(t, "pw", secret)
 	for _, c := range []struct {
 		line          string
@@ -31,6 +34,7 @@ func TestStrict(t *testing.T) {
 		plain, strict int
 	}{
 		{"check", checked("yes", "", "backups"), 0, 0},
+		{"check", remarked, 0, 0},
 		{"check", checked("yes", "", "archive"), 0, cli.ExitDoubt},
 		{"check --goal cdc", checked("yes", "", "archive"), 0, 0},
 		{"check --json", checked("yes", `{"id": "a"}`, "backups"), 0, cli.ExitDoubt},

@@ -87,6 +87,20 @@ func TestCorruptLog(t *testing.T) {
 	})
 }
 
+// TestRowsDiffer: the finding is sent, and a server that stops answering does not end it.
+func TestRowsDiffer(t *testing.T) {
+	run(t, func(w *world) {
+		w.view.Facts.Findings = []health.Finding{health.Difference{ID: "a"}.Finding("db2", false, false)}
+		w.expect(long, "began rows_differ db2")
+		w.view.Facts.Findings = []health.Finding{health.Unreachable("db2", "refused")}
+		w.pass(long)
+		differs := func(c condition) bool { return c.Code == health.RowsDiffer }
+		if open := w.nodes[0].told.Open; !slices.ContainsFunc(open, differs) {
+			t.Errorf("got %v", open)
+		}
+	})
+}
+
 func TestNamesFromFields(t *testing.T) {
 	run(t, func(w *world) {
 		w.record(journal.FailoverDone, "db1 was replaced")
