@@ -43,6 +43,22 @@ func (c comparing) add(name string) {
 	}
 }
 
+// changeUUID records a new UUID, as a switch ("adopt") or a new history does.
+func (c comparing) changeUUID(how, name string) {
+	change := func() error { return c.store.Renew(c.Context(), name+":1", "new-"+name) }
+	if how == "adopt" {
+		change = func() error {
+			return c.store.ChangeServer(c.Context(), name, func(_ *roster.Roster, s *mysqlctl.Server) error {
+				s.UUID = "new-" + name
+				return nil
+			})
+		}
+	}
+	if err := change(); err != nil {
+		c.Fatal(err)
+	}
+}
+
 // begin begins a comparison. The function records it. A table is name=, name! or name?, and "all" makes it full.
 func (c comparing) begin(source, replica string) func(tables ...string) string {
 	before, t := c.store.Comparisons(), api.ComparedTables{Source: source, Replica: replica, Began: time.Now()}
@@ -78,7 +94,7 @@ func (c comparing) want(want string) {
 }
 
 // TestDifferences has the ways in which comparisons begin and end a difference. A step is a source, a replica and the
-// tables, or the removal or the return of a server.
+// tables, or the removal, the return or a new UUID of a server.
 func TestDifferences(t *testing.T) {
 	for _, tc := range []struct{ steps, want string }{
 		{"a b x! y=", "a:x b:x"},
@@ -95,9 +111,14 @@ func TestDifferences(t *testing.T) {
 		{"a b x! y!; c b x=", "a:x,y b:x,y"},
 		{"a b x!; c b x=; c a x=", ""},
 		{"a b x!; remove b", ""},
-		{"a b x!; remove b; a c all x=; add b", "a:x b:x"},
+		{"a b x!; remove b; a c x=; add b", "a:x b:x"},
+		{"a b x!; remove b; a c all x=; add b", "b:x"}, // a is not alone with its rows
 		{"a b x!; remove a", "b:x"},
 		{"a b x!; remove a; b c x=", ""},
+		{"a b x!; remove a; b c x=; add a", "a:x"},
+		{"a b x! y!; remove a; c b x=; c b y=; add a", "a:x,y"},
+		{"a b x!; adopt b", "a:x b:x"},
+		{"a b x!; renew a; renew b", "a:x b:x"},
 	} {
 		t.Run(tc.steps, func(t *testing.T) {
 			c := newComparing(t)
@@ -105,6 +126,8 @@ func TestDifferences(t *testing.T) {
 				switch words := strings.Fields(step); words[0] {
 				case "add":
 					c.add(words[1])
+				case "adopt", "renew":
+					c.changeUUID(words[0], words[1])
 				case "remove":
 					if err := c.store.RemoveServer(t.Context(), words[1]); err != nil {
 						t.Fatal(err)

@@ -44,10 +44,11 @@ func (r Reader) Donor(ctx context.Context, to Listed, servers []mysqlctl.Server)
 	if len(fit) == 0 { // the obstacles are those of other servers, so they must not decide the code of the answer
 		return Listed{}, fmt.Errorf("%w: %s", ErrNoDonor, fmt.Sprint(errors.Join(obstacles...)))
 	}
+	differs := len(r.fleet.Differing(to.login)) > 0
 	rank := func(l Listed) int {
 		doubts := 2 * len(l.Findings.With(health.Doubt|health.Avoid))
-		if l.Source && doubts == 0 && l.Findings.Contains(health.RowsDiffer) {
-			return -1 // it differs from the recipient, and only its own copy ends that
+		if l.Source && doubts == 0 && differs {
+			return -1 // the copy ends that finding, and another replica may have the same wrong rows
 		}
 		if l.Source {
 			doubts++

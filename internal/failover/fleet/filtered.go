@@ -42,6 +42,9 @@ func (r Reader) markFiltered(ctx context.Context, list []Listed) {
 				return err
 			}
 			mark := roster.Filtered{ID: rand.Text(), UUID: strings.ToLower(l.UUID), Filter: roster.Clip(filter)}
+			if !strings.EqualFold(l.state.UUID, l.UUID) {
+				mark.Shown = l.state.UUID
+			}
 			return f.Store.SwapFiltered(ctx, l.UUID, roster.Filtered{}, mark)
 		})
 	})
@@ -60,7 +63,7 @@ func (f *Fleet) UnmarkFiltered(ctx context.Context, c mysqlctl.Conn, s mysqlctl.
 	if rebuilt, err := hasCopy(ctx, c, old.Rebuild, started); !rebuilt {
 		return err
 	}
-	if err := f.Store.SwapFiltered(ctx, s.UUID, old, roster.Filtered{}); !errors.Is(err, roster.ErrChanged) {
+	if err := f.Store.SwapFiltered(ctx, old.UUID, old, roster.Filtered{}); !errors.Is(err, roster.ErrChanged) {
 		return err
 	}
 	return nil // the leader was quicker, and has found a filter again
@@ -75,5 +78,5 @@ func (f *Fleet) filteredCopy(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Se
 	if x.Rebuild, err = f.nextRebuild(ctx, c, old.Rebuild, copied); err != nil || x == old {
 		return err
 	}
-	return f.Store.SwapFiltered(ctx, s.UUID, old, x)
+	return f.Store.SwapFiltered(ctx, old.UUID, old, x)
 }

@@ -83,9 +83,9 @@ func (a *Automatic) mayDestroy(ctx context.Context, p copyPlan) error {
 	switch {
 	case p.Done:
 		return roster.ErrChanged
-	case len(a.fleet.Now().Differences(p.to.UUID)) > 0:
+	case a.fleet.Now().HasDiffered(p.to.UUID):
 		return &leftError{why: "its rows have differed from those of another server, so it may have the only right " +
-			"ones: see " + health.RowsDiffer + " in `kingbus check`"}
+			"ones: see docs/findings.md#" + health.RowsDiffer}
 	case !p.state.Knows(instance.BinlogFilter) || p.state.Filter != "" || p.donorFindings.Contains(health.BinlogFilter):
 		return &leftError{why: "it or " + p.From + " may have a binlog filter, so some rows may exist only here"}
 	case len(warnings) > 0:

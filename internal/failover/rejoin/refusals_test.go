@@ -272,6 +272,8 @@ func TestAutomaticRebuildRefusals(t *testing.T) {
 	})
 	for _, request := range []func(*site) error{decide, start} {
 		refuses(t, request, cases{
+			"rows have differed":      differed(uuidTwo, uuidOne),
+			"may have the only right": differed(uuidOther, uuidTwo), // from a server that was removed since
 			"binlog filter":           func(s *site) { s.two.DoDB = "shop" },
 			"there are warnings":      func(s *site) { s.one.Refuse = map[string]error{" AS uncloned ": denied} },
 			"has not applied all":     func(s *site) { s.one.Executed = uuidOne + ":1-4" },

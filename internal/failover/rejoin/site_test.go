@@ -122,7 +122,7 @@ type site struct {
 	*Automatic
 
 	t                    *testing.T
-	one, two             *server
+	one, two, three      *server
 	settings             meta.Settings
 	status               stream.Status
 	mode                 string // the setting rejoin
@@ -143,6 +143,9 @@ func newSite(t *testing.T) *site {
 	f := fleet.New(s, s, func(_ context.Context, to mysqlctl.Server) (mysqlctl.Client, error) {
 		if to.Name == "db1" {
 			return s.one, nil
+		}
+		if to.Name == "db3" {
+			return s.three, nil
 		}
 		return s.two, nil
 	})

@@ -54,8 +54,13 @@ func (d Difference) Involves(uuid string) bool {
 	return uuid != "" && (d.UUID == uuid || d.Other == uuid)
 }
 
-// Differences returns the differences that involve the server with a UUID. One whose own server was removed counts
-// for nobody until that server is added again.
+// HasDiffered reports whether a server may have the only right rows, even if the other server was removed since.
+func (r *Roster) HasDiffered(uuid string) bool {
+	return slices.ContainsFunc(differing.all(r), func(d Difference) bool { return d.Involves(uuid) })
+}
+
+// Differences returns the differences that involve the server with a UUID. One whose own server was removed is left
+// out until that server is added again.
 func (r *Roster) Differences(uuid string) []Difference {
 	return slices.DeleteFunc(slices.Clone(differing.all(r)), func(d Difference) bool {
 		return d.UUID != uuid && (!d.Involves(uuid) || r.nameOf(d.UUID) == "")
@@ -111,6 +116,24 @@ func (s *Store) SwapDifference(ctx context.Context, old, with Difference) error 
 	return s.Update(meta.Automatic(ctx), func(now *Roster) (Change, error) {
 		return differing.swap(now, old.pair(), old, with)
 	})
+}
+
+// carryDifferences adds to a change that a server keeps its differences under a new UUID.
+func (r *Roster) carryDifferences(values Change, from, to string) Change {
+	if from == to || !r.HasDiffered(from) {
+		return values
+	}
+	all := slices.Clone(differing.all(r))
+	for i, d := range all {
+		switch from {
+		case d.UUID:
+			all[i].UUID = to
+		case d.Other:
+			all[i].Other = to
+		}
+	}
+	values[formats.DifferencesKey] = differing.encode(r, all)
+	return values
 }
 
 // Comparison describes the last comparison of a replica.
@@ -225,23 +248,28 @@ func (s *Store) RecordComparison(ctx context.Context, c Result, ended time.Time)
 
 // settle returns the list without what a comparison has disproved of one difference.
 func (r *Roster) settle(all []Difference, d Difference, c Result) []Difference {
+	pair, rest := d.pair(), d
+	passed := (d.Other == c.Source || d.Other == c.Replica) && c.Passed() && d.Found.Before(c.Began)
+	if passed && r.nameOf(d.UUID) == "" { // the server that remains is not alone with its rows
+		rest.Other = ""
+		return add(put(all, pair, Difference{}), rest)
+	}
 	equal, seen := c.Settled[d.ID]
 	if !seen || d.UUID != c.Replica && d.UUID != c.Source {
 		return all
 	}
-	pair := d.pair()
-	rest := d
 	rest.Tables = slices.DeleteFunc(slices.Clone(d.Tables), func(t string) bool { return slices.Contains(equal, t) })
 	rest.More = d.More && (!c.Full || c.Unverified > 0)
 	switch {
-	case d.Involves(c.Replica) && d.Involves(c.Source), r.nameOf(d.Other) == "":
+	case d.Involves(c.Replica) && d.Involves(c.Source), d.Other == "":
 		return put(all, pair, rest)
+	case r.nameOf(d.Other) == "": // nobody can compare with that server, but it may be added again
 	case rest.Exists() || d.UUID == c.Source:
 		return all
 	}
-	// The server equals a third one, which is the source. So the other server may be alone with the right rows.
+	// The server equals a third one. So the other server may be alone with the right rows.
 	moved := Difference{UUID: d.Other, With: r.nameOf(d.UUID), Found: d.Found, Tables: d.Tables, More: d.More}
-	return add(put(all, pair, Difference{}), moved)
+	return add(put(all, pair, rest), moved)
 }
 
 // add returns a list with another difference, which it joins with that of the same servers.

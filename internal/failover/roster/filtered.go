@@ -2,6 +2,7 @@ package roster
 
 import (
 	"context"
+	"strings"
 
 	"kingbus/internal/health"
 	"kingbus/internal/raftlog/meta"
@@ -15,6 +16,8 @@ type Filtered struct {
 	UUID string `json:"uuid"`
 	// Filter is the first filter that the server has shown.
 	Filter string `json:"filter"`
+	// Shown is the server's own UUID, if it has got a new one since it was added. A backup knows only that one.
+	Shown string `json:"shown,omitempty"`
 	Rebuild
 }
 
@@ -31,8 +34,12 @@ func (x Filtered) Reason() health.Filtered { return health.Filtered{ID: x.ID, Fi
 
 // Filtered returns the mark of the server with a UUID, or the zero value.
 func (r *Roster) Filtered(uuid string) Filtered {
-	x, _ := filtered.of(r, uuid)
-	return x
+	for _, x := range filtered.all(r) {
+		if isAbout(x, uuid) || x.Shown != "" && strings.EqualFold(x.Shown, uuid) {
+			return x
+		}
+	}
+	return Filtered{}
 }
 
 // SwapFiltered replaces the mark of a server. Either mark may be zero. It returns ErrChanged if the server has a

@@ -29,7 +29,7 @@ func TestReasons(t *testing.T) {
 		checkReason(t, partial, Partial{ID: "a", UUID: someUUID, User: "u"},
 			Partial{"a", someUUID, "u", copying}, `[{"id":"a",`+about+`,"user":"u",`+copied+`}]`),
 		checkReason(t, filtered, Filtered{ID: "a", UUID: someUUID, Filter: "f"},
-			Filtered{"a", someUUID, "f", copying}, `[{"id":"a",`+about+`,"filter":"f",`+copied+`}]`),
+			Filtered{"a", someUUID, "f", "", copying}, `[{"id":"a",`+about+`,"filter":"f",`+copied+`}]`),
 		checkReason(t, hidden, Hidden{UUID: someUUID, GTID: "a"},
 			Hidden{someUUID, "a", "f", 4}, `[{`+about+`,"gtid":"a","file":"f","pos":4}]`),
 	}

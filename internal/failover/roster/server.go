@@ -46,7 +46,7 @@ func (s *Store) ChangeServer(ctx context.Context, name string, change func(*Rost
 		if err := change(now, &server); err != nil || server == was {
 			return nil, err
 		}
-		return Change{ServerPrefix + name: encodeServer(server)}, nil
+		return now.carryDifferences(Change{ServerPrefix + name: encodeServer(server)}, was.UUID, server.UUID), nil
 	})
 }
 
@@ -106,8 +106,9 @@ func (s *Store) Renew(ctx context.Context, address, uuid string) error {
 		servers, err := now.Servers()
 		for _, s := range servers {
 			if s.Address() == address && !strings.EqualFold(s.UUID, uuid) {
+				former := s.UUID
 				s.UUID = uuid
-				return Change{ServerPrefix + s.Name: encodeServer(s)}, nil
+				return now.carryDifferences(Change{ServerPrefix + s.Name: encodeServer(s)}, former, uuid), nil
 			}
 		}
 		return nil, err

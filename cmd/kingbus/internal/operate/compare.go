@@ -208,22 +208,11 @@ func (r *comparing) run(ctx context.Context, args []string) (out Compared, err e
 	}
 	defer func() { _ = toReplica.Close() }()
 	r.cfg.Source, r.cfg.Replica = toSource, toReplica
-	if out.Result, err = r.compare(ctx, source); err != nil {
+	result, err := r.compare(ctx, source)
+	if err != nil {
 		return out, fmt.Errorf("compare %s with %s: %w", replica.Name, source.Name, err)
 	}
-	out.Source.Name, out.Replica.Name = source.Name, replica.Name
-	if out.Stopped != "" && out.Verdict != compare.Different {
-		return out, nil
-	}
-	if unrecorded == nil {
-		out.Notes, unrecorded = r.record(ctx, before, out.Result)
-	}
-	out.Recorded = unrecorded == nil
-	if !out.Recorded {
-		out.Warnings = append(out.Warnings,
-			fmt.Sprintf("the cluster has not recorded this result, so kingbus does not act on it: %v", unrecorded))
-	}
-	return out, nil
+	return r.record(ctx, result, source.Server, replica.Server, before, unrecorded), nil
 }
 
 // roles returns the source, and the replicas that the arguments allow.
@@ -317,16 +306,35 @@ func (r *comparing) compare(ctx context.Context, source fleet.Listed) (compare.R
 	return compare.Run(ctx, r.cfg)
 }
 
-func (r *comparing) record(ctx context.Context, before []roster.Compared, res compare.Result) ([]string, error) {
+// record gives a result to the cluster. unrecorded is the error of the request for before.
+func (r *comparing) record(
+	ctx context.Context, res compare.Result, source, replica mysqlctl.Server, before []roster.Compared,
+	unrecorded error,
+) Compared {
+	out := Compared{Result: res}
+	out.Source.Name, out.Replica.Name = source.Name, replica.Name
+	if res.Stopped != "" && res.Verdict != compare.Different {
+		return out
+	}
 	names := func(v compare.Verdict) (names []string) {
 		for _, t := range res.With(v) {
 			names = append(names, t.Schema+"."+t.Table)
 		}
 		return names
 	}
-	done, err := api.OpRecordComparison.Call(ctx, r.c.Client, api.NewComparison(before, api.ComparedTables{
-		Source: res.Source.UUID, Replica: res.Replica.UUID, Began: res.Began, Full: res.Full,
-		Equal: names(compare.Equal), Different: names(compare.Different), Unverified: names(compare.Unverified),
-	}))
-	return done.Notes, err
+	if unrecorded == nil {
+		var done api.RecordedComparison
+		// After a restore, a server shows another UUID than the one by which the cluster knows it.
+		done, unrecorded = api.OpRecordComparison.Call(ctx, r.c.Client, api.NewComparison(before, api.ComparedTables{
+			Source: source.UUID, Replica: replica.UUID, Began: res.Began, Full: res.Full,
+			Equal: names(compare.Equal), Different: names(compare.Different), Unverified: names(compare.Unverified),
+		}))
+		out.Notes = done.Notes
+	}
+	out.Recorded = unrecorded == nil
+	if !out.Recorded {
+		out.Warnings = append(out.Warnings,
+			fmt.Sprintf("the cluster has not recorded this result, so kingbus does not act on it: %v", unrecorded))
+	}
+	return out
 }
