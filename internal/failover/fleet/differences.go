@@ -61,11 +61,7 @@ func (f *Fleet) EndDifferences(ctx context.Context, c mysqlctl.Conn, s mysqlctl.
 		if d.Recipient != s.UUID {
 			continue
 		}
-		started, err := c.StartTime(ctx)
-		if err != nil {
-			return err
-		}
-		arrived, err := hasCopy(ctx, c, d.Rebuild, started)
+		arrived, err := isRebuilt(ctx, c, d.Rebuild)
 		if err != nil {
 			return err
 		}

@@ -53,14 +53,7 @@ func (r Reader) markFiltered(ctx context.Context, list []Listed) {
 // UnmarkFiltered removes the mark of a server that has got the copy of a rebuild.
 func (f *Fleet) UnmarkFiltered(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
 	old := f.Now().Filtered(s.UUID)
-	if old.Copy == "" {
-		return nil
-	}
-	started, err := c.StartTime(ctx)
-	if err != nil {
-		return err
-	}
-	if rebuilt, err := hasCopy(ctx, c, old.Rebuild, started); !rebuilt {
+	if rebuilt, err := isRebuilt(ctx, c, old.Rebuild); !rebuilt {
 		return err
 	}
 	if err := f.Store.SwapFiltered(ctx, old.UUID, old, roster.Filtered{}); !errors.Is(err, roster.ErrChanged) {

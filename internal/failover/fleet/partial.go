@@ -61,15 +61,8 @@ func (f *Fleet) showAccount(ctx context.Context, servers []mysqlctl.Server, user
 
 // StillPartial reports whether a server with a mark has not got the copy of a rebuild. The mark may be zero.
 func StillPartial(ctx context.Context, c mysqlctl.Conn, p roster.Partial) (bool, error) {
-	if p.Copy == "" {
-		return p.ID != "", nil
-	}
-	started, err := c.StartTime(ctx)
-	if err != nil {
-		return true, err
-	}
-	rebuilt, err := hasCopy(ctx, c, p.Rebuild, started)
-	return !rebuilt, err
+	rebuilt, err := isRebuilt(ctx, c, p.Rebuild)
+	return p.Exists() && !rebuilt, err
 }
 
 // Unmark removes the mark of a rebuilt server. It returns ErrNeedsCopy for one that is still partial.

@@ -26,6 +26,18 @@ func hasCopy(ctx context.Context, c mysqlctl.Conn, r roster.Rebuild, started int
 	return has && err == nil, err
 }
 
+// isRebuilt is hasCopy for the present process. It asks the server only if a rebuild has begun.
+func isRebuilt(ctx context.Context, c mysqlctl.Conn, r roster.Rebuild) (bool, error) {
+	if r.Copy == "" {
+		return false, nil
+	}
+	started, err := c.StartTime(ctx)
+	if err != nil {
+		return false, err
+	}
+	return hasCopy(ctx, c, r, started)
+}
+
 // nextRebuild returns what a record must say before a copy begins. It keeps a copy that
 // may be running, and one that has arrived.
 func (f *Fleet) nextRebuild(
