@@ -23,7 +23,8 @@ func TestProcessOfAnotherUser(t *testing.T) {
 	}
 	foreign := os.Chown(dir+"/pid", os.Geteuid()+1, -1) == nil // only root can give it away
 	host, _ := os.Hostname()
-	if c, _, err := process(map[string]string{"hostname": host, "pid_file": dir + "/pid"}, ""); (err != nil) != foreign {
+	c, _, err := process(map[string]string{"hostname": host, "pid_file": dir + "/pid"}, "")
+	if (err != nil) != foreign {
 		t.Errorf("got %s as %s, %v", c.Binary, c.User, err)
 	}
 }
