@@ -21,26 +21,7 @@ const withPeriod = "(k INT PRIMARY KEY, n INT, v INT, a %s AS ROW START, b %[1]s
 // chunks skip, or read twice, changes a count.
 func shapes(t *testing.T, s *site) {
 	const size = 700
-	type shape struct{ definition, key string }
-	const plain = "(k INT PRIMARY KEY, n INT, v INT)"
-	all := map[string]shape{
-		"composite":    {"(k VARCHAR(9), n INT, v INT, PRIMARY KEY (k, n))", "ELT(n % 4 + 1, 'a', 'B', 'é', 'Z')"},
-		"enum":         {"(k ENUM('z', 'm', 'a'), n INT, v INT, PRIMARY KEY (k, n))", "n % 3 + 1"},
-		"binary":       {"(k BINARY(16) PRIMARY KEY, n INT, v INT)", "UNHEX(LEFT(SHA2(n, 256), 32))"},
-		"unique":       {"(k INT NOT NULL, n INT, v INT, UNIQUE (n), UNIQUE `a``b` (k))", "-n"},
-		"descending":   {"(k INT, n INT, v INT, PRIMARY KEY (k DESC, n))", "n % 7"},
-		"prefix":       {"(k VARCHAR(99), n INT, v INT, PRIMARY KEY (k(4)))", "CONCAT(n, ' and more')"},
-		"generated":    {"(k INT PRIMARY KEY, n INT, v INT, a INT AS (v + 1) STORED, b INT AS (v + 2) VIRTUAL)", "n"},
-		"partitioned":  {plain + " PARTITION BY HASH (k) PARTITIONS 3", "n"},
-		"myisam":       {plain + " ENGINE = MyISAM", "n"},
-		"o`d'd. \\ %é": {"(k INT, n INT, v INT, `a``,'?` INT DEFAULT 1, PRIMARY KEY (`a``,'?`, k))", "n"},
-	}
-	if s.maria {
-		all["aria"] = shape{plain + " ENGINE = Aria", "n"}
-		all["compressed"] = shape{"(k INT PRIMARY KEY, n BLOB COMPRESSED, v INT, u TEXT UNIQUE)", "n"}
-		all["versioned"] = shape{plain + " WITH SYSTEM VERSIONING", "n"}
-		all["period"] = shape{fmt.Sprintf(withPeriod, "TIMESTAMP(6)"), "n"}
-	}
+	all := keyedShapes(s.maria)
 	create := "CREATE TABLE d.keyless (v INT); INSERT INTO d.keyless VALUES (1), (1), (3); " +
 		"CREATE TABLE d.emptied (k INT PRIMARY KEY); INSERT INTO d.emptied SELECT n FROM " + numbers(size) + "; " +
 		"CREATE TABLE d.filled (k INT PRIMARY KEY); CREATE TABLE d.dropped (k INT); " +
@@ -101,6 +82,33 @@ func shapes(t *testing.T, s *site) {
 			t.Errorf("%+v, want %q", got, want)
 		}
 	}
+}
+
+// shape is the definition of a table, and the expression for its column k.
+type shape struct{ definition, key string }
+
+// keyedShapes returns tables that a comparison can walk, by their names.
+func keyedShapes(maria bool) map[string]shape {
+	const plain = "(k INT PRIMARY KEY, n INT, v INT)"
+	all := map[string]shape{
+		"composite":    {"(k VARCHAR(9), n INT, v INT, PRIMARY KEY (k, n))", "ELT(n % 4 + 1, 'a', 'B', 'é', 'Z')"},
+		"enum":         {"(k ENUM('z', 'm', 'a'), n INT, v INT, PRIMARY KEY (k, n))", "n % 3 + 1"},
+		"binary":       {"(k BINARY(16) PRIMARY KEY, n INT, v INT)", "UNHEX(LEFT(SHA2(n, 256), 32))"},
+		"unique":       {"(k INT NOT NULL, n INT, v INT, UNIQUE (n), UNIQUE `a``b` (k))", "-n"},
+		"descending":   {"(k INT, n INT, v INT, PRIMARY KEY (k DESC, n))", "n % 7"},
+		"prefix":       {"(k VARCHAR(99), n INT, v INT, PRIMARY KEY (k(4)))", "CONCAT(n, ' and more')"},
+		"generated":    {"(k INT PRIMARY KEY, n INT, v INT, a INT AS (v + 1) STORED, b INT AS (v + 2) VIRTUAL)", "n"},
+		"partitioned":  {plain + " PARTITION BY HASH (k) PARTITIONS 3", "n"},
+		"myisam":       {plain + " ENGINE = MyISAM", "n"},
+		"o`d'd. \\ %é": {"(k INT, n INT, v INT, `a``,'?` INT DEFAULT 1, PRIMARY KEY (`a``,'?`, k))", "n"},
+	}
+	if maria {
+		all["aria"] = shape{plain + " ENGINE = Aria", "n"}
+		all["compressed"] = shape{"(k INT PRIMARY KEY, n BLOB COMPRESSED, v INT, u TEXT UNIQUE)", "n"}
+		all["versioned"] = shape{plain + " WITH SYSTEM VERSIONING", "n"}
+		all["period"] = shape{fmt.Sprintf(withPeriod, "TIMESTAMP(6)"), "n"}
+	}
+	return all
 }
 
 // output checks what an operator reads, and the selection of tables.
