@@ -25,7 +25,7 @@ database() {
 		[ "$1" != db1 ] || cp -a /mnt/db1/var/lib/mysql /mnt/empty
 	fi
 	[ -L "/mnt/$1$mysqld" ] || [ -e "/mnt/$1$mysqld" ] || mv "/mnt/$1/usr/sbin/mysqld" "/mnt/$1$mysqld"
-	rm "/mnt/$1"/usr/lib/systemd/system/{mysql,mariadb}.service
+	rm "/mnt/$1/usr/lib/systemd/system/${server%-*}.service"
 	put "$1" "/usr/lib/systemd/system/$mysql_unit.service" <<-END
 		[Unit]
 		After=network.target
