@@ -16,15 +16,19 @@ import (
 
 // lateBinlog records that the binlog of a member began after the end of the stream.
 type lateBinlog struct {
-	end binlog.Position // of the stream
-	had gtid.Set        // the transactions of the member
-	at  time.Time
+	// end and stored are those of the stream. The position alone can be the same at another member, although
+	// transactions have arrived.
+	end    binlog.Position
+	stored gtid.Set
+	had    gtid.Set // the transactions of the member
+	at     time.Time
 }
 
 // applies reports whether another attempt would be in vain. While the stream stands still, it always would be, so
 // kingbus does not go round in circles. The time limit is for a member with transactions that no other one has.
 func (b lateBinlog) applies(now stream.Status) bool {
-	return now.SourceEnd == b.end || time.Since(b.at) < time.Minute && !now.Executed.ContainsSet(b.had)
+	still := now.SourceEnd == b.end && now.Executed.Equal(b.stored)
+	return still || time.Since(b.at) < time.Minute && !now.Executed.ContainsSet(b.had)
 }
 
 // markLate sets Listed.late. It returns the member that kingbus tries in vain to follow, or nil.
@@ -35,7 +39,7 @@ func (p *poller) markLate(list []Listed, link Link, now stream.Status) (stuck *L
 			stuck = l
 		}
 		if stuck == l && link.Refusal == source.KindLostHistory {
-			p.late.Store(l.Address(), lateBinlog{now.SourceEnd, l.state.Executed, time.Now()})
+			p.late.Store(l.Address(), lateBinlog{now.SourceEnd, now.Executed, l.state.Executed, time.Now()})
 		}
 		b, known := p.late.Load(l.Address())
 		followed := link.Followed && l.Address() == link.Address

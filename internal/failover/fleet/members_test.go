@@ -3,8 +3,10 @@ package fleet
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/source"
@@ -87,5 +89,24 @@ func TestAlternatives(t *testing.T) {
 		if strings.Join(got, "|") != strings.Join(tc.want, "|") {
 			t.Errorf("%s: got %q, want the commands %q", tc.problem.Kind, next, tc.want)
 		}
+	}
+}
+
+// TestLateAtSamePosition: the secondary that has supplied the missing transaction ends at the position at which the
+// primary had ended before.
+func TestLateAtSamePosition(t *testing.T) {
+	const group = "aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa"
+	before, err := gtid.ParseSet(group + ":1-67")
+	after, other := gtid.ParseSet(group + ":1-68")
+	if err != nil || other != nil {
+		t.Fatal(err, other)
+	}
+	end := binlog.Position{File: "binlog.000001", Pos: 27089}
+	late := lateBinlog{end: end, stored: before, had: after, at: time.Now()}
+	if !late.applies(stream.Status{SourceEnd: end, Executed: before}) {
+		t.Error("kingbus would try the primary again, although nothing has arrived")
+	}
+	if late.applies(stream.Status{SourceEnd: end, Executed: after}) {
+		t.Error("kingbus would never return to the primary")
 	}
 }

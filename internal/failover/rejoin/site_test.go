@@ -124,6 +124,7 @@ type site struct {
 	t                    *testing.T
 	one, two, three      *server
 	settings             meta.Settings
+	settingsLock         sync.Mutex // the fleet asks its servers concurrently
 	status               stream.Status
 	mode                 string // the setting rejoin
 	former               roster.Former
@@ -169,7 +170,12 @@ func (s *site) add(name, uuid string) *server {
 	return db
 }
 
-func (s *site) Settings() meta.Settings    { return s.settings }
+func (s *site) Settings() meta.Settings {
+	s.settingsLock.Lock()
+	defer s.settingsLock.Unlock()
+	return s.settings
+}
+
 func (s *site) Status() stream.Status      { return s.status }
 func (s *site) Source() string             { return "db1:3306" }
 func (s *site) Link() fleet.Link           { return fleet.Link{} }
@@ -192,6 +198,8 @@ func (s *site) Judge(context.Context, mysqlctl.Server, gtid.Set, []byte) (mysqlc
 }
 
 func (s *site) ChangeSettings(_ context.Context, _ uint64, values roster.Change) error {
+	s.settingsLock.Lock()
+	defer s.settingsLock.Unlock()
 	next := roster.Change{}
 	maps.Copy(next, s.settings.Values)
 	for key, value := range values {

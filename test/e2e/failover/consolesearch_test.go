@@ -80,7 +80,7 @@ func findDelete(b *browser, flavour string) {
 		"kingbus binlog search --table 'shop.ord*' --kind delete --since 30m --min-rows 100")
 	b.examine("8-search-" + flavour)
 	id := b.run(`document.querySelector("#results .gtid").textContent`)
-	b.click(`document.querySelector("#results h2 a")`)
+	b.click(`document.querySelector("#results .event h2 a")`)
 	b.await("shop.orders −1000 deleted", "kingbus undo "+id+" --out undo.sql",
 		"kingbus restore replay HOST --before-gtid "+id,
 		"id customer state total note", "deleted 42 Jörg paid 19.90 "+evil, "The rest is not shown")
@@ -91,7 +91,7 @@ func findDelete(b *browser, flavour string) {
 	const marked = `[...document.querySelectorAll("tr.after mark")].map((m) => m.textContent[0]).join() === "p,<"`
 	b.check("the changed cells are marked in the history", marked)
 	b.examine("10-history-" + flavour)
-	b.click(`document.querySelectorAll("#results h2 a")[1]`)
+	b.click(`document.querySelectorAll("#results .event h2 a")[1]`)
 	b.await("Transaction at", "~1 updated", "kingbus undo ")
 	b.check("the changed cells are marked in the transaction", marked)
 	b.examine("11-update-" + flavour)
@@ -105,13 +105,13 @@ func findOthers(b *browser, flavour string) {
 	b.examine("12-warning-" + flavour)
 	b.search("table", "old", "where", "@1=7")
 	b.await("1 transaction matches")
-	b.click(`document.querySelector("#results h2 a")`)
+	b.click(`document.querySelector("#results .event h2 a")`)
 	b.await("cannot be undone", "may have changed the table since", "@1 @2 inserted 7 [1] 1", "Not exact: ")
 	b.check("a table that was altered has no undo", noUndo)
 	b.examine("13-numbers-" + flavour)
 	b.search("statement", "alter table%")
 	b.await("1 transaction matches")
-	b.click(`document.querySelector("#results h2 a")`)
+	b.click(`document.querySelector("#results .event h2 a")`)
 	b.await("it has DDL", "ALTER TABLE old", "kingbus restore")
 	b.check("DDL has no undo", noUndo)
 	b.search("since", evil)
@@ -128,11 +128,11 @@ func findOthers(b *browser, flavour string) {
 // at rows that a savepoint has undone.
 func findInMariaDB(b *browser) {
 	b.search("table", "gone", "kind", "insert")
-	b.click(`document.querySelector("#results h2 a")`)
+	b.click(`document.querySelector("#results .event h2 a")`)
 	b.await("shop.gone +1 inserted", "inserted [1] 2019-01-02 03:04:05", "Not exact: ")
 	b.search("table", "times", "kind", "insert")
 	b.await("1 transaction matches")
-	b.click(`document.querySelector("#results h2 a")`)
+	b.click(`document.querySelector("#results .event h2 a")`)
 	b.await(
 		"shop.times +1 inserted To undo",
 		"inserted 1 2020-02-03 04:05:06.789",
