@@ -36,8 +36,9 @@ func TestSystemCalls(t *testing.T) {
 		t.Fatal("no calls were found")
 	}
 	for _, c := range calls {
-		// A node starts no scratch server.
-		if !backup[c.name] || !node[c.name] && !strings.Contains(c.file, "/scratch/") {
+		// A node starts no scratch server, and only an operator runs `kingbus recover --init`.
+		inNode := !strings.Contains(c.file, "/scratch/") && !strings.HasSuffix(c.file, "/repair/recoverinit.go")
+		if !backup[c.name] || inNode && !node[c.name] {
 			t.Errorf("%s calls %s: add it to the unit's SystemCallFilter, or its real name to wrappers", c.file, c.name)
 		}
 	}
