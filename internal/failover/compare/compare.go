@@ -8,7 +8,8 @@
 //   - The rounds judge the suspects of several tables together, column by column. A round reads the source, waits
 //     for the replica, reads the replica, waits until the source shows all that the replica has, and reads the source
 //     again. A column is equal if the three reads agree. It is different if eight rounds in a row see the same two
-//     values. What has no verdict after 20 rounds is unverified.
+//     values. The comparison gives a row up after 20 rounds, and reports it as unverified, because applications may
+//     never stop changing it.
 //
 // Sums that were equal at two different moments are evidence only with binlog_format=ROW. With statements, a
 // counter that is off by one passes through the same values as the source's.

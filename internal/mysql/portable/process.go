@@ -51,7 +51,8 @@ func process(variables map[string]string, mysqld string) (c service.Command, sta
 	if err == nil && (at < 0 || uid == nil) {
 		err = fmt.Errorf("%s names the process %d, which is neither mysqld nor mariadbd", file, pid)
 	}
-	// Whoever has written the file could name any process in it.
+	// The server's user can put any process ID into the pid file, and this command runs that process's binary as its
+	// user. So the file must belong to root, or to the user of that process.
 	if err == nil {
 		if writer := fmt.Sprint(info.Sys().(*syscall.Stat_t).Uid); writer != "0" && writer != uid[1] {
 			err = fmt.Errorf("%s names the process %d, which belongs to another user than that file", file, pid)
