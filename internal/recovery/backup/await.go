@@ -9,7 +9,7 @@ import (
 	"kingbus/internal/base/notify"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/stream"
 )
@@ -31,7 +31,7 @@ func Await(
 		} else if err = a.refresh(ctx); err != nil {
 			return nil, errors.Join(fmt.Errorf("read the archive again: %w", err), a.Close())
 		}
-		if errors.Is(err, recovery.ErrNoFiles) && !last && ctx.Err() == nil {
+		if errors.Is(err, disaster.ErrNoFiles) && !last && ctx.Err() == nil {
 			notify.Pause(ctx, min(pause, time.Until(end)))
 			continue
 		}

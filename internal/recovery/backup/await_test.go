@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/recovery/restore"
 )
 
@@ -36,7 +36,7 @@ func TestAwaitsFirstFile(t *testing.T) {
 			c.Wait, c.Progress = wait, func(text, _ string, _, _ uint64) { step = text }
 			c.Open = func(context.Context) (*Archive, error) {
 				if time.Since(began) < 10*time.Second {
-					return nil, recovery.ErrNoFiles
+					return nil, disaster.ErrNoFiles
 				}
 				return &Archive{}, nil
 			}

@@ -14,8 +14,8 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/recovery"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/stream"
@@ -295,7 +295,7 @@ func (c *creation) awaitArchive(ctx context.Context, judge func(*Archive) error)
 		return err
 	}
 	c.archive, err = Await(ctx, c.openOrExplain, c.Wait, c.explained(judge))
-	if errors.Is(err, recovery.ErrNoFiles) {
+	if errors.Is(err, disaster.ErrNoFiles) {
 		return fmt.Errorf("after %s, %w. `kingbus status` shows whether the cluster follows a source", c.Wait, err)
 	}
 	if errors.Is(err, restore.ErrUnarchived) {
@@ -308,7 +308,7 @@ func (c *creation) awaitArchive(ctx context.Context, judge func(*Archive) error)
 // openOrExplain opens the archive, and shows why a new archive makes the command wait.
 func (c *creation) openOrExplain(ctx context.Context) (*Archive, error) {
 	a, err := c.Open(ctx)
-	if errors.Is(err, recovery.ErrNoFiles) {
+	if errors.Is(err, disaster.ErrNoFiles) {
 		c.showWait(err)
 	}
 	return a, err

@@ -8,7 +8,7 @@ import (
 
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/recovery/restore"
 )
 
@@ -36,7 +36,7 @@ func reasonOf(err error) string {
 		return "it has denied the login"
 	case errors.Is(err, restore.ErrUnarchived):
 		return "it has transactions that the archive lacks"
-	case errors.Is(err, recovery.ErrNoFiles):
+	case errors.Is(err, disaster.ErrNoFiles):
 		return "the archive has no binlog yet"
 	case errors.Is(err, errElsewhere):
 		return "it is a MariaDB on another machine"

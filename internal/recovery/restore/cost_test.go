@@ -11,7 +11,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/internal/storage/catalogue"
@@ -109,7 +109,7 @@ func largeArchive(t *testing.T, transactions int) (*rig, *archivetest.Counting, 
 			archive.Source{UUID: sourceUUID}, bytes.NewReader(data))
 		must(err)
 	}
-	tail := recovery.Recovery{Archive: a, Dir: t.TempDir(), Progress: func(uint64, uint64) {}}
+	tail := disaster.Recovery{Archive: a, Dir: t.TempDir(), Progress: func(uint64, uint64) {}}
 	must(tail.LoadTail(t.Context(), archive.Audit{Owner: owner}))
 	s, err := stream.Open(stream.Config{Dir: tail.Dir})
 	must(err)

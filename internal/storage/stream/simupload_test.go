@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/upload"
 	"kingbus/internal/storage/stream"
@@ -24,7 +24,7 @@ func init() {
 		}).Run(ctx)
 	}
 	stream.SimUpload.Recover = func(ctx context.Context, c archive.Config, dir string) error {
-		r := recovery.Recovery{Archive: archive.New(c), Dir: dir, TakeOver: true, Progress: func(uint64, uint64) {}}
+		r := disaster.Recovery{Archive: archive.New(c), Dir: dir, TakeOver: true, Progress: func(uint64, uint64) {}}
 		found, err := r.Look(ctx)
 		if err == nil {
 			_, err = r.Begin(ctx, found)

@@ -23,7 +23,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/stream"
 )
@@ -151,7 +151,7 @@ func (r *recoverer) fromFolder(ctx context.Context, cfg *config.Config) error {
 	done, err := stream.Recover(stream.Config{
 		Dir: cfg.DataDir, Cluster: cluster.Config{Peering: peering, DataKey: r.key},
 	}, func(plan stream.RecoverPlan) bool {
-		r.archive = recovery.Compare(ctx, cfg.Archive.URL, plan)
+		r.archive = disaster.Compare(ctx, cfg.Archive.URL, plan)
 		return r.confirm(plan)
 	})
 	switch {
@@ -203,7 +203,7 @@ type recoverer struct {
 	lost      archiveOptions
 	machine   *newMachine // nil without --init
 	plan      stream.RecoverPlan
-	archive   recovery.Comparison
+	archive   disaster.Comparison
 	refusal   error // the reason why the plan was not confirmed
 }
 
@@ -281,7 +281,7 @@ type Recovered struct {
 	SourceEnd  binlog.Position `json:"source_end"` // the same position in the source's binlog
 	Executed   gtid.Set        `json:"gtid_executed"`
 	// Archive is missing if the cluster has none.
-	Archive recovery.Comparison `json:"archive,omitzero"`
+	Archive disaster.Comparison `json:"archive,omitzero"`
 }
 
 func (r *recoverer) report(done bool) Recovered {

@@ -18,7 +18,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/node"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
@@ -30,7 +30,7 @@ import (
 // fromArchive begins a new cluster in an empty data folder with what an archive has.
 func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) error {
 	recovered := r.machine != nil && r.machine.recovered
-	if err := recovery.CheckEmpty(r.dir); err != nil && !recovered {
+	if err := disaster.CheckEmpty(r.dir); err != nil && !recovered {
 		return err
 	}
 	from, warning, err := node.OpenArchive(ctx, settings, nil)
@@ -45,7 +45,7 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	}
 	shown := cli.NewProgress(r.p.Stderr, "")
 	defer shown.End()
-	job := recovery.Recovery{
+	job := disaster.Recovery{
 		Archive: from, Dir: r.dir, Progress: func(done, all uint64) { shown.Show("loading the binlog", done, all) },
 		Unlogged: r.lost.unlogged, SourceLost: r.lost.host != "", TakeOver: r.lost.takeOver, DataKey: r.key,
 		Waiting: func(left time.Duration) {
@@ -91,7 +91,7 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 }
 
 // describe returns the plan.
-func (r *recoverer) describe(ctx context.Context, from *archive.Archive, found recovery.Archived) RecoveredArchive {
+func (r *recoverer) describe(ctx context.Context, from *archive.Archive, found disaster.Archived) RecoveredArchive {
 	report := RecoveredArchive{
 		Dir: r.dir, First: found.Files[0].Name, Oldest: found.Oldest, End: found.End,
 		Written: found.Written, Executed: found.Executed, Settings: found.NoSettings == nil,
@@ -117,16 +117,16 @@ func (r *recoverer) describe(ctx context.Context, from *archive.Archive, found r
 }
 
 // begin creates the new cluster. With --init, it also starts the node, and adds the next steps to the report.
-func (r *recoverer) begin(ctx context.Context, job *recovery.Recovery, found recovery.Archived,
+func (r *recoverer) begin(ctx context.Context, job *disaster.Recovery, found disaster.Archived,
 	report *RecoveredArchive) error {
 	m := r.machine
 	if m == nil {
 		return r.create(ctx, job, found, report)
 	}
-	site := recovery.SiteOf(found.Settings, r.lost.host, r.lost.port)
-	found.Settings.Values = recovery.KeepPasswords(found.Settings)
+	site := disaster.SiteOf(found.Settings, r.lost.host, r.lost.port)
+	found.Settings.Values = disaster.KeepPasswords(found.Settings)
 	if m.recovered {
-		report.NewCluster, report.hasPassword = found.Owner.ClusterID, recovery.HasPassword(found.Settings.Values)
+		report.NewCluster, report.hasPassword = found.Owner.ClusterID, disaster.HasPassword(found.Settings.Values)
 	} else if err := os.MkdirAll(filepath.Dir(r.dir), 0o755); err != nil { // the service must pass through
 		return err
 	} else if err := r.create(ctx, job, found, report); err != nil {
@@ -141,7 +141,7 @@ func (r *recoverer) begin(ctx context.Context, job *recovery.Recovery, found rec
 }
 
 // create completes the settings, creates the new cluster, and adds it to the report.
-func (r *recoverer) create(ctx context.Context, job *recovery.Recovery, found recovery.Archived,
+func (r *recoverer) create(ctx context.Context, job *disaster.Recovery, found disaster.Archived,
 	report *RecoveredArchive) (err error) {
 	if !report.Settings && !r.confirmed && cli.IsTerminal(r.p.Stdin) {
 		if report.given, err = r.askSettings(); err != nil {
@@ -149,13 +149,13 @@ func (r *recoverer) create(ctx context.Context, job *recovery.Recovery, found re
 		}
 		found.Settings.Values = report.given
 	}
-	found.Settings.Values, err = recovery.ReplaceSource(found.Settings.Values, r.lost.host, r.lost.port)
+	found.Settings.Values, err = disaster.ReplaceSource(found.Settings.Values, r.lost.host, r.lost.port)
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
-	report.hasPassword = recovery.HasPassword(found.Settings.Values)
+	report.hasPassword = disaster.HasPassword(found.Settings.Values)
 	begun, err := job.Begin(ctx, found)
-	if errors.Is(err, recovery.ErrRunning) {
+	if errors.Is(err, disaster.ErrRunning) {
 		return fmt.Errorf("%w. To rehearse, use `kingbus restore --archive`, which changes nothing in the archive. "+
 			"To replace that cluster, stop its nodes. If you cannot reach them, give --%s", err, takeOverFlag)
 	}
@@ -198,16 +198,16 @@ type RecoveredArchive struct {
 	// Machine is missing without --init.
 	Machine *NewMachine `json:"machine,omitempty"`
 
-	given       recovery.Given // settings that the user has given instead
+	given       disaster.Given // settings that the user has given instead
 	hasPassword bool           // the settings of the cluster have the password for the source
 }
 
 // cli.AskSettings asks for what a cluster needs first if the archive has no settings: the source, and an account for
 // replicas. It returns them as settings of the cluster.
-func (r *recoverer) askSettings() (recovery.Given, error) {
+func (r *recoverer) askSettings() (disaster.Given, error) {
 	fmt.Fprint(r.p.Stderr, "\nThe archive has no settings of the cluster. Give the source and an account for replicas "+
 		"here,\nor press Enter to leave one out.\n\n")
-	values := recovery.Given{}
+	values := disaster.Given{}
 	var err error
 	address := r.lost.address()
 	if address == "" {
@@ -252,7 +252,7 @@ func (r *recoverer) ask(what string) (string, error) {
 	return strings.TrimSpace(line), err
 }
 
-func archivedText(r RecoveredArchive, found recovery.Archived) string {
+func archivedText(r RecoveredArchive, found disaster.Archived) string {
 	var b strings.Builder
 	row := func(name, format string, args ...any) {
 		fmt.Fprintf(&b, "%-15s%s\n", name, fmt.Sprintf(format, args...))

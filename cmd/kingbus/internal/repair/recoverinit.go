@@ -21,7 +21,7 @@ import (
 	"kingbus/internal/admin/enroll"
 	"kingbus/internal/node/encryption"
 	"kingbus/internal/raftlog/vfs"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive"
@@ -141,7 +141,7 @@ func (m *newMachine) reach(ctx context.Context, url string) error {
 }
 
 // plan chooses the settings of the node. It changes nothing.
-func (m *newMachine) plan(from config.Archive, found recovery.Archived) (*NewMachine, error) {
+func (m *newMachine) plan(from config.Archive, found disaster.Archived) (*NewMachine, error) {
 	if errors.Is(found.NoSettings, archive.ErrNoIdentity) {
 		return nil, found.NoSettings
 	}

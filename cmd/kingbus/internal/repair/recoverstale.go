@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 )
 
 // A recovered cluster replaces the archive's binlog from its own end on. So `recover` compares the
@@ -15,7 +15,7 @@ import (
 const discardFlag = "discard-newer-archived-files"
 
 // comparisonText returns a paragraph for the plan.
-func comparisonText(e recovery.Comparison) string {
+func comparisonText(e disaster.Comparison) string {
 	const replaced = `The new cluster replaces what the archive has after this node's end. It gets these
 transactions again only if the source still has them. To keep them, use
 "kingbus recover --from-archive" with an empty data directory instead.
@@ -34,7 +34,7 @@ transactions again only if the source still has them. To keep them, use
 }
 
 // staleError returns an error if the archive has later files than the node.
-func staleError(e recovery.Comparison) error {
+func staleError(e disaster.Comparison) error {
 	if !e.Stale() {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 )
 
 // Step is what the operator does after `kingbus recover --init`. It may have no commands.
@@ -20,7 +20,7 @@ type Step struct {
 }
 
 // changes says which credentials are new.
-func (m *newMachine) changes(lost recovery.Site, serversLost bool) []string {
+func (m *newMachine) changes(lost disaster.Site, serversLost bool) []string {
 	clients := slices.Clone(lost.Accounts)
 	for _, s := range lost.Replicas {
 		if !serversLost {
@@ -44,7 +44,7 @@ func (m *newMachine) changes(lost recovery.Site, serversLost bool) []string {
 }
 
 // steps returns the way from a recovered node to automatic failover and backups.
-func (m *newMachine) steps(r RecoveredArchive, lost recovery.Site, maria bool) (steps []Step) {
+func (m *newMachine) steps(r RecoveredArchive, lost disaster.Site, maria bool) (steps []Step) {
 	here, _, _ := net.SplitHostPort(m.cfg.Peers.Advertise) // Load has checked both
 	_, port, _ := net.SplitHostPort(m.cfg.Admin.Listen)
 	add := func(purpose, host string, commands ...string) { steps = append(steps, Step{purpose, host, commands}) }

@@ -15,7 +15,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/datakey"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/internal/storage/catalogue"
@@ -141,7 +141,7 @@ func (b *Binlog) load(ctx context.Context) (err error) {
 		return err
 	}
 	defer b.store.prefetch(ctx, parts)()
-	tail := recovery.Recovery{
+	tail := disaster.Recovery{
 		Archive: b.from.Archive, Dir: dir, Unlogged: b.cfg.Unlogged, Progress: b.shown.loaded, DataKey: b.key,
 	}
 	if err = tail.LoadTail(ctx, b.from.audit); errors.Is(err, stream.ErrDiskFull) {

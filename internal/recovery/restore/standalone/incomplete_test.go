@@ -16,7 +16,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/recovery"
+	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/inspect"
@@ -149,7 +149,7 @@ func (o original) judge(t *testing.T, dir string, whole bool) {
 	if err != nil || (len(v.Damaged)+len(v.Missing) == 0) != whole {
 		t.Errorf("verify: %+v, %v", v, err)
 	}
-	found, err := (&recovery.Recovery{Archive: open()}).Look(t.Context())
+	found, err := (&disaster.Recovery{Archive: open()}).Look(t.Context())
 	histories, _ := found.State.Histories()
 	if err == nil && (found.End != o.status.End && len(found.Lacks) == 0 ||
 		histories.Current() != o.status.Histories.Of(found.End.File)) {

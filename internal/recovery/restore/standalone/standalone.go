@@ -36,7 +36,7 @@ type Config struct {
 	// Listen is the address at which the server connects to this process. "" means a free port at
 	// the address from which this machine reaches the server.
 	Listen string
-	// Unlogged is recovery.Recovery.Unlogged.
+	// Unlogged is disaster.Recovery.Unlogged.
 	Unlogged gtid.Set
 	// End is the last binlog file to read, or "". It accepts that the archive lacks what follows.
 	End string

@@ -1,4 +1,4 @@
-// Package recovery begins a new cluster from the archive, after all nodes were lost. It implements
+// Package disaster begins a new cluster from the archive, after all nodes were lost. It implements
 // `kingbus recover --from-archive`.
 //
 // Look reads the archive, and changes nothing. Begin waits until the lease of the lost cluster has
@@ -8,7 +8,7 @@
 //
 // A cluster that is recovered from a data directory replaces the archive from its own end on. Compare
 // finds out what that would remove.
-package recovery
+package disaster
 
 import (
 	"bufio"

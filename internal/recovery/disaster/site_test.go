@@ -1,4 +1,4 @@
-package recovery
+package disaster
 
 import (
 	"encoding/json"
