@@ -26,6 +26,7 @@ import (
 // handed is what the files of a user's copy show before its first start.
 type handed struct {
 	version string
+	uuid    string // "" if it is unknown
 	options map[string]string
 	// binlog is the base name of its binlog, and files are those in the directory. It may have none.
 	binlog string
@@ -93,31 +94,75 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	if err := c.Room.need(dir, 256<<20); err != nil { // for a new redo log
 		return err
 	}
-	identity, _ := os.ReadFile(filepath.Join(dir, "auto.cnf")) // not each copy has one
-	_, uuid, _ := strings.Cut(string(identity), "server-uuid=")
-	c.uuid = strings.TrimSpace(uuid)
-	// This also shows a wrong key.
-	err = c.awaitArchive(ctx, func(a *Archive) error {
+	if err := c.judgeHanded(ctx, h); err != nil {
+		return err
+	}
+	return c.recoverHanded(ctx, dir, h, "")
+}
+
+// judgeHanded returns what the archive has against a user's copy. It also shows a wrong key, and changes nothing.
+func (c *creation) judgeHanded(ctx context.Context, h handed) error {
+	c.uuid = h.uuid
+	return c.awaitArchive(ctx, func(a *Archive) error {
 		if err := a.checkWhole(ctx, c.uuid); err != nil || !h.snapshot {
 			return err
 		}
 		return a.checkSnapshot(ctx, c.uuid)
 	})
-	if err != nil {
-		return err
+}
+
+// condition returns what the files cannot show, so that the user has to know it. It may be "".
+func (h handed) condition() string {
+	if !h.snapshot {
+		return ""
 	}
+	return "a snapshot must be atomic, and of a server with sync_binlog = 1 and innodb_flush_log_at_trx_commit = 1"
+}
+
+// recoverHanded changes a user's copy in dir, so that c.server starts on it without a binlog. It moves the logs
+// unchanged into the directory aside, or removes them if that is "".
+func (c *creation) recoverHanded(ctx context.Context, dir string, h handed, aside string) error {
 	maps.Copy(h.options, c.Options)
 	c.server.DataDir, c.server.Options, c.told = dir, h.options, h.position
 	c.manifest.Method, c.manifest.Server.Name = backups.Handed, filepath.Base(dir)
 	c.server.RollBack = h.binlog == "" && version.IsMariaDB(h.version)
 	// A clean shutdown removes ibtmp1.
 	c.unlogged = h.binlog == "" && hasFile(dir, "ibtmp1")
-	if h.binlog != "" {
-		if err := c.recoverWithBinlog(ctx, h); err != nil {
+	logs, err := scratch.MatchingFiles(dir, h.logs...)
+	if err == nil && h.binlog != "" && aside != "" { // a server changes only these two
+		err = copyInto(aside, dir, h.binlog+".index", h.files[len(h.files)-1])
+	}
+	if err == nil && h.binlog != "" {
+		err = c.recoverWithBinlog(ctx, h)
+	}
+	for _, name := range logs {
+		if err == nil && aside != "" && !hasFile(aside, name) && hasFile(dir, name) {
+			err = os.Rename(filepath.Join(dir, name), filepath.Join(aside, name))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return scratch.RemoveFiles(dir, h.logs...)
+}
+
+// copyInto copies files from one directory into another, and syncs them.
+func copyInto(to, from string, names ...string) error {
+	for _, name := range names {
+		in, err := os.Open(filepath.Join(from, name))
+		if err != nil {
+			return err
+		}
+		out, err := os.OpenFile(filepath.Join(to, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err == nil {
+			_, err = io.Copy(out, in)
+			err = errors.Join(err, out.Sync(), out.Close())
+		}
+		if err = errors.Join(err, in.Close()); err != nil {
 			return err
 		}
 	}
-	return scratch.RemoveFiles(dir, h.logs...)
+	return nil
 }
 
 // recoverWithBinlog starts a copy once with its binlog. Crash recovery decides by that which prepared
@@ -171,7 +216,8 @@ func readHanded(dir string) (h handed, err error) {
 	case tool["partial"] == "Y":
 		return h, fmt.Errorf("%s has only some tables. Make a copy of the whole server", dir)
 	}
-	h.options = inheritedOf(tool)
+	identity, _ := readPairs(dir, "auto.cnf") // not each copy has one
+	h.options, h.uuid = inheritedOf(tool), identity["server-uuid"]
 	if err := h.readLogs(dir); err != nil {
 		return h, err
 	}

@@ -149,15 +149,39 @@ func (c *creation) begin(version, data string) (err error) {
 
 // read runs the scratch server on the copy, and completes the manifest.
 func (c *creation) read(ctx context.Context) (err error) {
-	copied := time.Now()
 	c.Progress("starting the copy", "", 0, 0)
 	s, err := scratch.Start(ctx, c.server)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+	if err := c.settle(ctx, s); err != nil {
+		return err
+	}
+	m := &c.manifest
+	if m.Doubt != "" {
+		c.Warn("the backup " + backups.DoubtText(m.Doubt))
+	}
+	if err := s.On(ctx, func(conn mysqlctl.Conn) error { return c.describe(ctx, s, conn) }); err != nil {
+		return err
+	}
+	if c.details.Checksums, err = checksums(ctx, s, nil, c.Progress); err != nil {
+		return err
+	}
+	c.Progress("shutting the copy down", "", 0, 0)
+	if err := s.Stop(ctx); err != nil {
+		return err
+	}
+	m.Pages, err = verifyDirectory(ctx, c.server.DataDir, *m, c.Progress)
+	return err
+}
+
+// settle finds the place of a started copy in the archive, and fills its gaps. The manifest then has that place, and
+// the doubt. It reads no table in full.
+func (c *creation) settle(ctx context.Context, s *scratch.Server) error {
+	copied := time.Now()
 	var set gtid.Set
-	err = s.On(ctx, func(conn mysqlctl.Conn) (err error) {
+	err := s.On(ctx, func(conn mysqlctl.Conn) (err error) {
 		if err := repairLogTables(ctx, conn); err != nil {
 			return err
 		}
@@ -187,22 +211,8 @@ func (c *creation) read(ctx context.Context) (err error) {
 	}
 	m := &c.manifest
 	m.GTIDs, m.History, m.Position, m.Committed = fit.Executed, fit.History, fit.Position, cmp.Or(fit.Time, copied)
-	if m.Doubt != "" {
-		c.Warn("the backup " + backups.DoubtText(m.Doubt))
-	}
 	m.Next = fit.Next.UTC()
-	if err := s.On(ctx, func(conn mysqlctl.Conn) error { return c.describe(ctx, s, conn) }); err != nil {
-		return err
-	}
-	if c.details.Checksums, err = checksums(ctx, s, nil, c.Progress); err != nil {
-		return err
-	}
-	c.Progress("shutting the copy down", "", 0, 0)
-	if err := s.Stop(ctx); err != nil {
-		return err
-	}
-	m.Pages, err = verifyDirectory(ctx, c.server.DataDir, *m, c.Progress)
-	return err
+	return nil
 }
 
 // describe records the plugins, the keys and the events that a restore of the copy needs.
