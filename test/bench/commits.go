@@ -67,6 +67,23 @@ func (t *trio) measureRate(ctx context.Context, name string, w committers, rowSi
 // measure records the rate of the commits that clients return. It also records the rate and the CPU time until
 // the replicas have applied them: the source is faster while replicas on the same CPUs fall behind.
 func (t *trio) measure(ctx context.Context, name string, clients func() (int, error)) error {
+	return t.measureCPU(name, func() (int, error) {
+		began := time.Now()
+		n, err := clients()
+		if err != nil {
+			return 0, err
+		}
+		t.b.figures.add(name, perSecond, float64(n)/time.Since(began).Seconds())
+		if err := t.catchUp(ctx); err != nil {
+			return 0, err
+		}
+		t.b.figures.add(name+", applied", perSecond, float64(n)/time.Since(began).Seconds())
+		return n, nil
+	})
+}
+
+// measureCPU records the CPU time of each role for one of the commits that work returns.
+func (t *trio) measureCPU(name string, work func() (int, error)) error {
 	roles, err := t.roles()
 	if err != nil {
 		return err
@@ -77,23 +94,16 @@ func (t *trio) measure(ctx context.Context, name string, clients func() (int, er
 			return err
 		}
 	}
-	began := time.Now()
-	n, err := clients()
+	commits, err := work()
 	if err != nil {
 		return err
 	}
-	commits := float64(n)
-	t.b.figures.add(name, perSecond, commits/time.Since(began).Seconds())
-	if err := t.catchUp(ctx); err != nil {
-		return err
-	}
-	t.b.figures.add(name+", applied", perSecond, commits/time.Since(began).Seconds())
 	for role, pids := range roles {
 		after, err := cpuTime(pids...)
 		if err != nil {
 			return err
 		}
-		t.b.figures.add(name+", CPU of the "+role, millis, milliseconds(after-before[role])/commits)
+		t.b.figures.add(name+", CPU of the "+role, millis, milliseconds(after-before[role])/float64(commits))
 	}
 	return nil
 }

@@ -78,8 +78,11 @@ func (b *bench) compareOnVolumes(ctx context.Context, peers []peer, baselines ..
 	var turns []func() error
 	for _, p := range peers {
 		turns = append(turns, func() error { return p.rateTurn(ctx, slowBinlog.prefix, manyWriters) })
+		if p.withoutAppliers() {
+			turns = append(turns, func() error { return p.pausedTurn(ctx, slowBinlog.prefix, manyWriters) })
+		}
 	}
-	if err := alternate(b.cfg.Runs, turns...); err != nil {
+	if err := alternate(2*b.cfg.Runs, turns...); err != nil {
 		return err
 	}
 	// The leaders must stay where they are, despite the long delays of the probes.
