@@ -12,7 +12,7 @@ import (
 func (p peer) withoutAppliers() bool { return p.session == "" && !p.trio.mariaDB() }
 
 // pausedTurn measures one run of a load while the replicas only receive, so that their appliers leave the shared
-// cores to the source. A read lock on the table pauses them, which works in the same way in a group.
+// cores to the source.
 func (p peer) pausedTurn(ctx context.Context, prefix string, l load) error {
 	t, name := p.trio, prefix+l.name+", paused appliers, "+p.name
 	err := p.during(ctx, func() error {
@@ -44,8 +44,9 @@ func (p peer) pausedTurn(ctx context.Context, prefix string, l load) error {
 	return t.catchUp(ctx)
 }
 
-// pauseAppliers locks the table of the writers at the replicas. resume ends that, and returns an error if a replica
-// has applied a transaction nevertheless.
+// pauseAppliers lets a DDL statement wait for a lock at the replicas, which works in the same way in a group. All
+// later transactions depend on that statement, so the appliers sleep. If the workers themselves waited for a lock,
+// their coordinator would spin. resume ends the pause, and returns an error if a replica has applied anything.
 func (t *trio) pauseAppliers(ctx context.Context) (resume func() error, _ error) {
 	var ends []func() error
 	resume = func() (err error) {
@@ -59,7 +60,7 @@ func (t *trio) pauseAppliers(ctx context.Context) (resume func() error, _ error)
 		if err != nil {
 			return nil, errors.Join(err, resume())
 		}
-		lockErr := c.Exec(ctx, "LOCK TABLES app.t READ")
+		lockErr := c.Exec(ctx, "LOCK TABLES app.ledger READ")
 		before, err := replica.GTIDExecuted(ctx)
 		ends = append(ends, func() error {
 			after, err := replica.GTIDExecuted(ctx)
@@ -71,6 +72,9 @@ func (t *trio) pauseAppliers(ctx context.Context) (resume func() error, _ error)
 		if err = errors.Join(lockErr, err); err != nil {
 			return nil, errors.Join(err, resume())
 		}
+	}
+	if err := t.servers[0].Exec(ctx, "ALTER TABLE app.ledger COMMENT 'pause'"); err != nil {
+		return nil, errors.Join(err, resume())
 	}
 	return resume, nil
 }
