@@ -8,15 +8,15 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/undo"
-	"kingbus/internal/storage/scan"
 )
 
 // Undoer writes scripts that reverse transactions. *undo.Undoer implements it, and describes the methods.
 type Undoer interface {
 	Run(ctx context.Context, req undo.Request, emit func(undo.Line) error) error
-	Describe(ctx context.Context, as undo.Account, name scan.Name) ([]*schema.Table, gtid.Set, error)
+	Describe(ctx context.Context, as undo.Account, name lexer.TableName) ([]*schema.Table, gtid.Set, error)
 }
 
 func (s *Server) describeTable(
@@ -27,7 +27,7 @@ func (s *Server) describeTable(
 		return d, "", err
 	}
 	defer done()
-	tables, executed, err := s.cfg.Undo.Describe(ctx, q.Account, scan.Name{Schema: q.Schema, Table: q.Table})
+	tables, executed, err := s.cfg.Undo.Describe(ctx, q.Account, lexer.TableName{Schema: q.Schema, Table: q.Table})
 	if why := (*undo.Refusal)(nil); errors.As(err, &why) {
 		err = &failure{api.CodeConflict, err, why.Next}
 	}

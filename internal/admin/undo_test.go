@@ -8,9 +8,9 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/undo"
-	"kingbus/internal/storage/scan"
 )
 
 // undoer writes a piece of a script. It then refuses plain SQL, and completes all other requests.
@@ -28,7 +28,7 @@ func (undoer) Run(_ context.Context, req undo.Request, emit func(undo.Line) erro
 	}})
 }
 
-func (undoer) Describe(_ context.Context, _ undo.Account, n scan.Name) ([]*schema.Table, gtid.Set, error) {
+func (undoer) Describe(_ context.Context, _ undo.Account, n lexer.TableName) ([]*schema.Table, gtid.Set, error) {
 	return []*schema.Table{{Schema: n.Schema, Name: n.Table}}, gtid.Set{}, nil
 }
 

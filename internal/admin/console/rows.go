@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"kingbus/internal/admin/console/viewer"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/recovery/search"
-	"kingbus/internal/storage/scan"
 )
 
 // rowsTable shows changed rows of one table.
@@ -22,7 +22,7 @@ type rowsTable struct {
 	// Linked is true if a line has a History.
 	Linked bool
 
-	name scan.Name
+	name lexer.TableName
 	key  []int
 }
 
@@ -136,7 +136,8 @@ func quoted(text, quote string) string {
 
 // foundRows returns the rows that a search has found in a table.
 func foundRows(found search.Table) *rowsTable {
-	t := &rowsTable{Columns: found.Columns, name: scan.Name{Schema: found.Schema, Table: found.Name}, key: found.Key}
+	t := &rowsTable{Columns: found.Columns, key: found.Key}
+	t.name = lexer.TableName{Schema: found.Schema, Table: found.Name}
 	for _, row := range found.Rows {
 		t.add(viewer.Row{Before: foundValues(row.Before), After: foundValues(row.After), Changed: row.Changed})
 	}

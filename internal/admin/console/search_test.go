@@ -19,8 +19,8 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/console/viewer"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/search"
-	"kingbus/internal/storage/scan"
 	"kingbus/test/kit/scantest"
 )
 
@@ -247,7 +247,8 @@ func TestHistoryLinks(t *testing.T) {
 		{"id", viewer.Value{Absent: true}, ""},
 		{"id", viewer.Value{Text: "a\nb"}, ""},
 	} {
-		table := rowsTable{Columns: []string{c.column}, key: []int{0}, name: scan.Name{Schema: "a.b", Table: "c*`,"}}
+		odd := lexer.TableName{Schema: "a.b", Table: "c*`,"}
+		table := rowsTable{Columns: []string{c.column}, key: []int{0}, name: odd}
 		link, err := url.Parse(table.history([]viewer.Value{c.value}))
 		if err != nil || link.Query().Get("where") != c.want {
 			t.Fatalf("%+v: %v, %v", c, link, err)

@@ -34,7 +34,7 @@ type Config struct {
 	// Source and Replica have logged in. Run changes the variables of their sessions, and does not close them.
 	Source, Replica instance.Conn
 	// Select chooses among the tables of both servers. If it is nil, all are compared.
-	Select func(all []Name) ([]Name, error)
+	Select func(all []lexer.TableName) ([]lexer.TableName, error)
 	// Named means that the operator has named the tables. Only then is an account enough that cannot read all.
 	Named bool
 	// MaxLoad is the percentage of the time in which a statement may run. 0 and 100 set no limit.
@@ -60,8 +60,8 @@ type run struct {
 	result  Result
 	// format is a binlog_format other than ROW that the source has had, or "".
 	format  string
-	checked time.Time // when checkRoles has last run
-	listed  []Name    // all tables that list has seen, in order
+	checked time.Time         // when checkRoles has last run
+	listed  []lexer.TableName // all tables that list has seen, in order
 	// waiting are the tables with suspects, and held is the memory that the suspects take.
 	waiting []*table
 	held    int
@@ -147,7 +147,7 @@ func (r *run) warn(format string, args ...any) {
 
 // list returns the selected tables of both servers in order, except those that it has returned before.
 func (r *run) list(ctx context.Context) (tables []table, err error) {
-	var found [2][]Name
+	var found [2][]lexer.TableName
 	err = r.both(func(s *session) (err error) {
 		if err = s.limitStatements(ctx, 0); err == nil { // a schema can have very many tables
 			found[s.side], err = s.tables(ctx)
@@ -157,7 +157,9 @@ func (r *run) list(ctx context.Context) (tables []table, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the tables: %w", err)
 	}
-	order := func(a, b Name) int { return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Table, b.Table)) }
+	order := func(a, b lexer.TableName) int {
+		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Table, b.Table))
+	}
 	before, names := r.listed, slices.Concat(r.listed, found[source], found[replica])
 	slices.SortFunc(names, order)
 	names = slices.Compact(names)
@@ -167,7 +169,7 @@ func (r *run) list(ctx context.Context) (tables []table, err error) {
 	}
 	for _, name := range names {
 		if _, known := slices.BinarySearchFunc(before, name, order); !known {
-			tables = append(tables, table{Table: Table{Name: name}})
+			tables = append(tables, table{Table: Table{TableName: name}})
 		}
 	}
 	return tables, err
@@ -175,7 +177,7 @@ func (r *run) list(ctx context.Context) (tables []table, err error) {
 
 // tables lists all tables except views, and those of the server's own schemas. These have rows that each server
 // writes for itself, such as statistics and the times of password changes.
-func (s *session) tables(ctx context.Context) (names []Name, err error) {
+func (s *session) tables(ctx context.Context) (names []lexer.TableName, err error) {
 	schemas, err := instance.Column(ctx, s.plain, "SELECT schema_name FROM information_schema.schemata")
 	if err != nil {
 		return nil, err
@@ -193,7 +195,7 @@ func (s *session) tables(ctx context.Context) (names []Name, err error) {
 		}
 		for _, row := range res.Rows {
 			if len(row) == 2 && !strings.HasSuffix(string(row[1]), "VIEW") {
-				names = append(names, Name{schema, string(row[0])})
+				names = append(names, lexer.TableName{Schema: schema, Table: string(row[0])})
 			}
 		}
 	}
@@ -207,7 +209,7 @@ func (r *run) compare(ctx context.Context, tables []table) error {
 	}
 	for i := range tables {
 		t := &tables[i]
-		t.progress = fmt.Sprintf("comparing %s (table %d of %d)", t.Name, i+1, len(tables))
+		t.progress = fmt.Sprintf("comparing %s (table %d of %d)", ShortName(t.TableName), i+1, len(tables))
 		if err := t.note(r.walk(ctx, t)); err != nil {
 			return err
 		}
@@ -231,7 +233,7 @@ func (r *run) finish(ctx context.Context, t *table) error {
 		return nil
 	}
 	if t.doubt == "" && t.skipped == "" {
-		now, err := r.define(ctx, t.Name)
+		now, err := r.define(ctx, t.TableName)
 		if err == nil && !t.definitions.same(now) {
 			err = errDDL
 		}
@@ -253,7 +255,7 @@ func (r *run) conclude(tables []table, stopped error) {
 	for i := range tables {
 		t := &tables[i]
 		if t.skipped != "" {
-			res.Skipped = append(res.Skipped, Skipped{t.Name, t.skipped})
+			res.Skipped = append(res.Skipped, Skipped{t.TableName, t.skipped})
 			continue
 		}
 		t.conclude(r.format)

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 )
 
@@ -27,11 +28,11 @@ type definitions struct {
 }
 
 // about is the condition for a table in information_schema.
-func about(n Name) string {
+func about(n lexer.TableName) string {
 	return " WHERE table_schema = " + instance.Literal(n.Schema) + " AND table_name = " + instance.Literal(n.Table)
 }
 
-func (r *run) define(ctx context.Context, n Name) (*definitions, error) {
+func (r *run) define(ctx context.Context, n lexer.TableName) (*definitions, error) {
 	d := &definitions{}
 	return d, r.both(func(s *session) (err error) {
 		if !s.state.Grants.OnTable("SELECT", n.Schema, n.Table) { // the server would hide the table, or columns

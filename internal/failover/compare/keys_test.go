@@ -9,6 +9,7 @@ import (
 	"go.uber.org/goleak"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -102,7 +103,7 @@ func TestKeys(t *testing.T) {
 						sql += fmt.Sprintf("; INSERT INTO d.t%d SELECT k, 2 FROM d.t%[1]d", n)
 					}
 					must(t, db.Exec(t.Context(), sql))
-					if err := checkKeys(t, s, Name{"d", fmt.Sprint("t", n)}); err != nil {
+					if err := checkKeys(t, s, lexer.TableName{Schema: "d", Table: fmt.Sprint("t", n)}); err != nil {
 						t.Errorf("%.40s, with the key (%s): %v", columnType, key, err)
 					}
 				}
@@ -111,7 +112,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-func checkKeys(t *testing.T, s *session, name Name) error {
+func checkKeys(t *testing.T, s *session, name lexer.TableName) error {
 	d := &definitions{}
 	var err error
 	if d.tables[source], err = schema.ReadColumns(t.Context(), s, name.Schema, name.Table); err != nil {

@@ -91,9 +91,9 @@ type layout struct {
 	cells []string
 }
 
-func newLayout(n Name, d *definitions) *layout {
+func newLayout(n lexer.TableName, d *definitions) *layout {
 	t := d.tables[source]
-	l := &layout{columns: stored(t), current: lexer.QuoteName(n.Schema) + "." + lexer.QuoteName(n.Table)}
+	l := &layout{columns: stored(t), current: n.Quoted()}
 	var fields, keys, order []string
 	for i, other := range stored(d.tables[replica]) {
 		c := &l.columns[i]

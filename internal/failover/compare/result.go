@@ -50,16 +50,10 @@ type Server struct {
 	UUID string `json:"uuid"`
 }
 
-// Name is the name of a table.
-type Name struct {
-	Schema string `json:"schema"`
-	Table  string `json:"table"`
-}
-
 var plainName = regexp.MustCompile(`^[\pL\pN_$]+$`)
 
-// String returns SCHEMA.TABLE, with backticks around a part that needs them.
-func (n Name) String() string { return shortName(n.Schema) + "." + shortName(n.Table) }
+// ShortName returns SCHEMA.TABLE, with backticks around a part that needs them.
+func ShortName(n lexer.TableName) string { return shortName(n.Schema) + "." + shortName(n.Table) }
 
 func shortName(name string) string {
 	if plainName.MatchString(name) {
@@ -70,7 +64,7 @@ func shortName(name string) string {
 
 // Table is the result for one table.
 type Table struct {
-	Name
+	lexer.TableName
 	Verdict Verdict `json:"verdict"`
 	// Reason is why the table is unverified, or why it is different without a number of rows.
 	Reason string `json:"reason,omitempty"`
@@ -103,6 +97,6 @@ type Column struct {
 
 // Skipped is a table that has no rows to compare.
 type Skipped struct {
-	Name
+	lexer.TableName
 	Reason string `json:"reason"`
 }

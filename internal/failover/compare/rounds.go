@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 )
 
@@ -192,7 +193,7 @@ func (s *session) readSuspects(ctx context.Context, t *table, read int) (err err
 	case len(t.suspects) == 0:
 		return nil
 	case t.layout == nil:
-		t.suspects[0].reads[read], err = s.columnNames(ctx, t.Name)
+		t.suspects[0].reads[read], err = s.columnNames(ctx, t.TableName)
 		return err
 	case t.layout.key == nil:
 		t.suspects[0].reads[read], err = s.sum(ctx, t.layout, "TRUE")
@@ -217,7 +218,7 @@ func (s *session) readSuspects(ctx context.Context, t *table, read int) (err err
 }
 
 // columnNames returns the number of a table's columns, and a hash of their names. A view has none.
-func (s *session) columnNames(ctx context.Context, n Name) (cells, error) {
+func (s *session) columnNames(ctx context.Context, n lexer.TableName) (cells, error) {
 	rows, err := s.rows(ctx, 1, "SELECT column_name FROM information_schema.columns"+about(n)+
 		" AND EXISTS (SELECT 1 FROM information_schema.tables"+about(n)+" AND table_type NOT LIKE '%VIEW')"+
 		" ORDER BY ordinal_position")

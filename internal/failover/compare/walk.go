@@ -26,7 +26,7 @@ var errTooManyRows = errors.New("too many rows have the same key")
 // walk reads a table, and notes its suspects.
 func (r *run) walk(ctx context.Context, t *table) (err error) {
 	r.Progress(t.progress, 0, 0)
-	if t.definitions, err = r.define(ctx, t.Name); err != nil {
+	if t.definitions, err = r.define(ctx, t.TableName); err != nil {
 		return err
 	}
 	if t.skipped = t.definitions.skipped(); t.skipped != "" {
@@ -39,7 +39,7 @@ func (r *run) walk(ctx context.Context, t *table) (err error) {
 		return err
 	}
 	t.byStatement = byTransaction(t.definitions.tables[source])
-	if t.layout = newLayout(t.Name, t.definitions); t.layout.key == nil {
+	if t.layout = newLayout(t.TableName, t.definitions); t.layout.key == nil {
 		return r.walkKeyless(ctx, t)
 	}
 	w := walker{run: r, table: t, most: min(maxChunk, chunkBytes/(keyBytes(t.layout.key)+200)), guide: source}

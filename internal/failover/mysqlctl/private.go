@@ -19,44 +19,38 @@ func (c Conn) ReplayRows(ctx context.Context, from Replication) error {
 	return c.replay(ctx, from, "CHANGE REPLICATION SOURCE TO REQUIRE_ROW_FORMAT = 1 /*!80027 , GTID_ONLY = 1 */")
 }
 
-// Table is the name of a table.
-type Table struct{ Schema, Name string }
-
-// String returns the quoted name.
-func (t Table) String() string { return lexer.QuoteName(t.Schema) + "." + lexer.QuoteName(t.Name) }
-
 // OtherEngines returns the engine of each table that is not an InnoDB table.
-func (c Conn) OtherEngines(ctx context.Context) (map[Table]string, error) {
+func (c Conn) OtherEngines(ctx context.Context) (map[lexer.TableName]string, error) {
 	rows, err := c.rows(ctx, 3, "SELECT table_schema, table_name, engine FROM information_schema.tables "+
 		"WHERE engine <> 'InnoDB'")
-	engines := map[Table]string{}
+	engines := map[lexer.TableName]string{}
 	for _, row := range rows {
-		engines[Table{string(row[0]), string(row[1])}] = string(row[2])
+		engines[lexer.TableName{Schema: string(row[0]), Table: string(row[1])}] = string(row[2])
 	}
 	return engines, err
 }
 
 // FailedAt reports whether the applier has stopped at a row of a table. Only the server's text names the table.
-func (st Replayed) FailedAt(t Table) bool {
-	return strings.Contains(st.Failed, " on table "+t.Schema+"."+t.Name+"; ")
+func (st Replayed) FailedAt(t lexer.TableName) bool {
+	return strings.Contains(st.Failed, " on table "+t.Schema+"."+t.Table+"; ")
 }
 
 // ReplayWithout is Replay with a filter for some tables, which replaces that of the last call. A filter also
 // leaves out some statements about other tables, so use one only for rows events.
-func (c Conn) ReplayWithout(ctx context.Context, from Replication, tables []Table) error {
+func (c Conn) ReplayWithout(ctx context.Context, from Replication, tables []lexer.TableName) error {
 	var names []string
 	if !c.MariaDB() {
 		for _, t := range tables {
-			names = append(names, t.String())
+			names = append(names, t.Quoted())
 		}
 		filter := "CHANGE REPLICATION FILTER REPLICATE_IGNORE_TABLE = (" + strings.Join(names, ", ") + ")"
 		return c.exec(ctx, slices.Concat(leave, followStatements(from), []string{filter, "START REPLICA"})...)
 	}
 	for _, t := range tables {
-		if strings.ContainsAny(t.Schema+t.Name, ",. ") {
-			return fmt.Errorf("no replication filter of MariaDB can name the table %s", t)
+		if strings.ContainsAny(t.Schema+t.Table, ",. ") {
+			return fmt.Errorf("no replication filter of MariaDB can name the table %s", t.Quoted())
 		}
-		names = append(names, t.Schema+"."+t.Name)
+		names = append(names, t.Schema+"."+t.Table)
 	}
 	return c.exec(ctx, "STOP REPLICA", mariaFollow(from),
 		"SET GLOBAL replicate_ignore_table = "+instance.Literal(strings.Join(names, ",")), "START REPLICA")

@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
@@ -72,7 +73,7 @@ func (a *Automatic) unexplained(ctx context.Context, st instance.State, missing 
 func (r *removals) add(s *scan.Statement, executed bool) {
 	gone, made := changedNames(s)
 	for _, name := range r.missing {
-		covers := func(n scan.Name) bool { return r.covers(n, name) }
+		covers := func(n lexer.TableName) bool { return r.covers(n, name) }
 		switch isMade := slices.ContainsFunc(made, covers); {
 		case executed && isMade:
 			r.fates[name] = kept
@@ -87,15 +88,15 @@ func (r *removals) add(s *scan.Statement, executed bool) {
 
 // changedNames returns the tables, views and databases that a statement clearly drops or renames, and those that it
 // creates, or to which it renames.
-func changedNames(s *scan.Statement) (gone, made []scan.Name) {
+func changedNames(s *scan.Statement) (gone, made []lexer.TableName) {
 	switch e, kind := s.Effect(), s.Type(); {
 	case e.Kind != scan.DDL || e.Unknown || s.Cut:
 	case strings.HasPrefix(kind, "DROP") && e.Drops:
 		gone = e.Tables
 	case strings.HasPrefix(kind, "CREATE") && e.Object == scan.DatabaseObject:
-		made = []scan.Name{{Schema: e.Database}}
+		made = []lexer.TableName{{Schema: e.Database}}
 	case strings.HasPrefix(kind, "CREATE") && !e.Drops && e.Alter == nil: // neither OR REPLACE nor an index
-		ifMissing := func(n scan.Name) bool { return !e.Touches(n.Schema, n.Table) }
+		ifMissing := func(n lexer.TableName) bool { return !e.Touches(n.Schema, n.Table) }
 		made = slices.DeleteFunc(e.Tables, ifMissing)
 	default:
 		for _, m := range e.Moves {
@@ -112,7 +113,7 @@ func changedNames(s *scan.Statement) (gone, made []scan.Name) {
 }
 
 // covers reports whether a name in a statement stands for the name of a mysqlctl.Object.
-func (r *removals) covers(n scan.Name, object string) bool {
+func (r *removals) covers(n lexer.TableName, object string) bool {
 	if r.folds {
 		n.Schema, n.Table, object = strings.ToLower(n.Schema), strings.ToLower(n.Table), strings.ToLower(object)
 	}

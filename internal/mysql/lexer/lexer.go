@@ -1,6 +1,6 @@
 // Package lexer cuts SQL into tokens, like MySQL's own lexer, and has what every parser of them
 // needs. Package sql parses the statements that kingbus answers, and package readonly those that it
-// forwards.
+// forwards. TableName is the name of a table for all layers.
 package lexer
 
 import "strings"

@@ -281,7 +281,7 @@ func (r *reader) queryGoesOn() bool {
 // namedTable reads the name of a table or of a common table expression.
 func (r *reader) namedTable() {
 	t := r.tableName()
-	if t.schema == "" && slices.Contains(r.ctes, t.name) { // the case of letters matters, as for tables
+	if t.Schema == "" && slices.Contains(r.ctes, t.Table) { // the case of letters matters, as for tables
 		return
 	}
 	r.reads(t)

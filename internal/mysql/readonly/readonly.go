@@ -285,14 +285,11 @@ func (r *reader) tableNames() {
 	}
 }
 
-// table is the name of a table. The schema may be empty.
-type table struct{ schema, name string }
-
 // tableName reads [schema.]table.
-func (r *reader) tableName() table {
-	t := table{name: r.identifier()}
+func (r *reader) tableName() lexer.TableName {
+	t := lexer.TableName{Table: r.identifier()}
 	if r.AcceptOp(".") {
-		t.schema, t.name = t.name, r.AnyName()
+		t.Schema, t.Table = t.Table, r.AnyName()
 	}
 	return t
 }

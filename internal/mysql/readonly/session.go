@@ -133,10 +133,10 @@ func (r *reader) lockedTables(behind func() string) string {
 	for more := true; more; more = r.AcceptOp(",") {
 		t := r.tableName()
 		r.checkPrivate(t)
-		r.uses(t.schema, false)
-		name := lexer.QuoteName(t.name)
-		if t.schema != "" {
-			name = lexer.QuoteName(t.schema) + "." + name
+		r.uses(t.Schema, false)
+		name := lexer.QuoteName(t.Table)
+		if t.Schema != "" {
+			name = lexer.QuoteName(t.Schema) + "." + name
 		}
 		tables = append(tables, name+behind())
 	}

@@ -27,9 +27,9 @@ func (r *reader) show() {
 		r.Expect("FROM", "IN")
 		t := r.tableName()
 		if r.Accept("FROM", "IN") {
-			t.schema = r.identifier()
+			t.Schema = r.identifier()
 		}
-		r.uses(t.schema, false)
+		r.uses(t.Schema, false)
 	case r.Accept(showSchema...):
 		schema := ""
 		if r.Accept("FROM", "IN") {
@@ -58,7 +58,7 @@ func (r *reader) showCreate() {
 	case r.Accept(
 		"TABLE", "VIEW", "TRIGGER", "EVENT", "PROCEDURE", "FUNCTION", "LIBRARY", "SEQUENCE", "PACKAGE BODY", "PACKAGE",
 	):
-		r.uses(r.tableName().schema, false)
+		r.uses(r.tableName().Schema, false)
 	default:
 		r.refuse("SHOW CREATE %s", r.upper())
 	}
@@ -81,7 +81,7 @@ func (r *reader) explain() {
 		r.query()
 		r.read.Kind = Data // the result has the number of rows
 	default:
-		r.uses(r.tableName().schema, false)
+		r.uses(r.tableName().Schema, false)
 		if !r.atEnd(0) {
 			r.nameOrString() // a column, or a pattern
 		}
@@ -99,28 +99,28 @@ var definitionTables = wordSet(`
 	TABLE_CONSTRAINTS_EXTENSIONS TRIGGERS VIEWS VIEW_ROUTINE_USAGE VIEW_TABLE_USAGE`)
 
 // reads records that the statement reads rows of a table.
-func (r *reader) reads(t table) {
+func (r *reader) reads(t lexer.TableName) {
 	r.read.Tables = true
-	schema, name := strings.ToLower(r.schema(t.schema)), strings.ToUpper(t.name)
+	schema, name := strings.ToLower(r.schema(t.Schema)), strings.ToUpper(t.Table)
 	switch {
 	case schema == "information_schema" && name == "COLUMN_STATISTICS":
 		r.read.Kind, r.read.Histograms = Data, true
 	case schema == "information_schema":
 		if !definitionTables[name] {
-			r.refuse("information_schema.%s, which has more than definitions", short(t.name))
+			r.refuse("information_schema.%s, which has more than definitions", short(t.Table))
 		}
 	case schema == "performance_schema" && name == "COLUMN_MASKING_POLICY": // mysqldump 9.7 reads it
 	default:
 		r.checkPrivate(t)
-		r.uses(t.schema, true)
-		r.read.RowTables = append(r.read.RowTables, r.schema(t.schema)+"."+t.name)
+		r.uses(t.Schema, true)
+		r.read.RowTables = append(r.read.RowTables, r.schema(t.Schema)+"."+t.Table)
 	}
 }
 
 // checkPrivate refuses tables of the schemas that contain account data or statements of other
 // users.
-func (r *reader) checkPrivate(t table) {
-	schema := strings.ToLower(r.schema(t.schema))
+func (r *reader) checkPrivate(t lexer.TableName) {
+	schema := strings.ToLower(r.schema(t.Schema))
 	switch schema {
 	case "mysql", "performance_schema", "sys", "ndbinfo":
 		r.refuse("the tables of %s, which contain account data and statements of other users", schema)

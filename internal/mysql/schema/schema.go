@@ -9,6 +9,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
+
+	"kingbus/internal/mysql/lexer"
 )
 
 var (
@@ -123,6 +125,14 @@ type ForeignKey struct {
 	// OnUpdate and OnDelete are CASCADE, SET NULL, SET DEFAULT, RESTRICT or NO ACTION. They are "" if the
 	// account may not see them.
 	OnUpdate, OnDelete string
+}
+
+// Child returns the table that has the key.
+func (k ForeignKey) Child() lexer.TableName { return lexer.TableName{Schema: k.Schema, Table: k.Table} }
+
+// Parent returns the table that the key refers to.
+func (k ForeignKey) Parent() lexer.TableName {
+	return lexer.TableName{Schema: k.ParentSchema, Table: k.ParentTable}
 }
 
 // RowKey returns the columns that identify a row: the primary key, or else a unique key of NOT NULL columns.

@@ -1,6 +1,10 @@
 package sql
 
-import "slices"
+import (
+	"slices"
+
+	"kingbus/internal/mysql/lexer"
+)
 
 // Statement is the result of Parse: one of the pointer types below.
 type Statement interface{ statement() }
@@ -26,10 +30,10 @@ type (
 	Select struct {
 		Distinct bool
 		Items    []SelectItem
-		From     *Table // nil without FROM, or with FROM DUAL
-		Alias    string // alias of the table
-		Where    Expr   // may be nil
-		Group    []Expr // GROUP BY
+		From     *lexer.TableName // nil without FROM, or with FROM DUAL; Schema may be ""
+		Alias    string           // alias of the table
+		Where    Expr             // may be nil
+		Group    []Expr           // GROUP BY
 		Order    []Order
 		Limit    *Limit // may be nil
 		rest     *Error // error in the text after the table's name; it counts only if the table exists
@@ -123,7 +127,7 @@ type (
 		Revoke     bool
 		Tolerant   bool // IF EXISTS was given
 		Privileges []string
-		On         Table // "" stands for *
+		On         lexer.TableName // "" stands for *
 		Users      []UserName
 	}
 
@@ -254,9 +258,6 @@ const (
 	LockOn UserLock = iota + 1
 	LockOff
 )
-
-// Table is the name of a table. Schema may be empty.
-type Table struct{ Schema, Name string }
 
 // Limit is LIMIT [Offset,] Count.
 type Limit struct{ Offset, Count uint64 }

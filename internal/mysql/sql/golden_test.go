@@ -200,7 +200,7 @@ func (testEnv) WaitReached(gtid.Position, time.Duration) (bool, error) {
 func (testEnv) Hold(int) error { return nil }
 func (testEnv) Use(int) error  { return nil }
 
-func (testEnv) Table(Table) (*ResultSet, error) { return nil, nil }
+func (testEnv) Table(lexer.TableName) (*ResultSet, error) { return nil, nil }
 
 func (testEnv) SetGlobal(values []GlobalValue) error {
 	return Errorf(1227, "42000", "nobody may set %d variables", len(values))

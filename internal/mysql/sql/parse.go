@@ -231,9 +231,9 @@ func (p *parser) selectStatement() Statement {
 		s.Items = append(s.Items, p.selectItem(false))
 	}
 	if p.Accept("FROM") && !p.Accept("DUAL") {
-		s.From = &Table{Name: p.name()}
+		s.From = &lexer.TableName{Table: p.name()}
 		if p.AcceptOp(".") {
-			s.From.Schema, s.From.Name = s.From.Name, p.AnyName()
+			s.From.Schema, s.From.Table = s.From.Table, p.AnyName()
 		}
 		if p.Err == nil {
 			p.behindTable(s)

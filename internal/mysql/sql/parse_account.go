@@ -163,7 +163,7 @@ func (p *parser) grant(st *Grant, preposition string) Statement {
 }
 
 // grantObject parses *.*, db.* or db.table.
-func (p *parser) grantObject() (on Table) {
+func (p *parser) grantObject() (on lexer.TableName) {
 	p.Accept("TABLE")
 	if !p.IsOp(1, ".") {
 		p.Fail(lexer.NotSupported("privileges without the name of a database: use *.*, db.* or db.table"))
@@ -183,7 +183,7 @@ func (p *parser) grantObject() (on Table) {
 	if on.Schema == "" {
 		p.ExpectOp("*")
 	} else {
-		on.Name = part()
+		on.Table = part()
 	}
 	return on
 }

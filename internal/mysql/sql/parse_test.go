@@ -117,7 +117,7 @@ func TestParseStatements(t *testing.T) { //nolint:funlen // it is a table
 		{"rollback to savepoint s", &Unsupported{Verb: "ROLLBACK"}},
 		{"rollback work to s", &Unsupported{Verb: "ROLLBACK"}},
 		{"select a, b from x.y where z = (select 1) group by 1",
-			&Select{From: &Table{"x", "y"}, rest: lexer.NotSupported("subqueries"),
+			&Select{From: &lexer.TableName{Schema: "x", Table: "y"}, rest: lexer.NotSupported("subqueries"),
 				Items: []SelectItem{{Expr: &ColumnRef{Name: "a"}, Name: "a"},
 					{Expr: &ColumnRef{Name: "b"}, Name: "b"}}}},
 		{"set @a = (select max(x) from (select 1) t), @b=1", &Set{Items: []SetItem{

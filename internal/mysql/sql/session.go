@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 )
 
 // Env gives a session access to its environment. Its methods are called on the goroutine that runs
@@ -40,7 +41,7 @@ type Env interface {
 	// the statement has ended.
 	Use(bytes int) error
 	// Table returns a whole table, or nil if it does not exist.
-	Table(Table) (*ResultSet, error)
+	Table(lexer.TableName) (*ResultSet, error)
 }
 
 // GlobalValue is a value for SET GLOBAL or SET PERSIST. Name is the main name of the variable.

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"kingbus/internal/mysql/lexer"
 )
 
 // mixedEnv has a table of three rows: 1, 2 and 3.
 type mixedEnv struct{ testEnv }
 
-func (mixedEnv) Table(Table) (*ResultSet, error) {
+func (mixedEnv) Table(lexer.TableName) (*ResultSet, error) {
 	return &ResultSet{
 		Columns: []Column{NumberColumn("n"), TextColumn("s", 4)},
 		Rows:    [][]Value{{Int(1), String("1")}, {Int(2), String("2x")}, {Int(3), Null}},

@@ -10,7 +10,7 @@ import (
 
 // source is the table that a SELECT reads.
 type source struct {
-	name  Table
+	name  lexer.TableName
 	alias string
 	rows  *ResultSet
 }
@@ -20,7 +20,7 @@ func (t *source) is(qualifier string) bool {
 	if t.alias != "" {
 		return qualifier == t.alias
 	}
-	return strings.EqualFold(qualifier, t.name.Name)
+	return strings.EqualFold(qualifier, t.name.Table)
 }
 
 // selectTable executes a SELECT with a table.
@@ -37,7 +37,7 @@ func (s *Session) selectTable(ev *evaluation, q *Select) (*ResultSet, error) {
 	case err != nil:
 		return nil, err
 	case table == nil:
-		return nil, Errorf(1146, "42S02", "Table '%s.%s' doesn't exist", clip(name.Schema, 256), clip(name.Name, 256))
+		return nil, Errorf(1146, "42S02", "Table '%s.%s' doesn't exist", clip(name.Schema, 256), clip(name.Table, 256))
 	case q.rest != nil:
 		return nil, q.rest
 	}
@@ -248,7 +248,7 @@ func (ev *evaluation) noBareColumns(items []SelectItem) error {
 		}
 		return Errorf(1140, "42000", "In aggregated query without GROUP BY, expression #%d of SELECT list contains "+
 			"nonaggregated column '%s.%s.%s'; this is incompatible with sql_mode=only_full_group_by",
-			i+1, ev.table.name.Schema, ev.table.name.Name, ev.columns[at].Name)
+			i+1, ev.table.name.Schema, ev.table.name.Table, ev.columns[at].Name)
 	}
 	return nil
 }

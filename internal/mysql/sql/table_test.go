@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"kingbus/internal/mysql/lexer"
 )
 
 // tableEnv has a table t with three rows and an empty table e, both with the columns A, B and C.
@@ -12,9 +14,9 @@ type tableEnv struct{ testEnv }
 
 func (tableEnv) Database() string { return "p" }
 
-func (tableEnv) Table(t Table) (*ResultSet, error) {
+func (tableEnv) Table(t lexer.TableName) (*ResultSet, error) {
 	rs := &ResultSet{Columns: []Column{TextColumn("A", 10), TextColumn("B", 10), NumberColumn("C")}}
-	switch t.Name {
+	switch t.Table {
 	case "e":
 		return rs, nil
 	case "t":

@@ -30,13 +30,13 @@ const comparedTables = "SELECT table_schema AS db, table_name AS name FROM infor
 	"AND NOT (engine IS NULL AND table_comment LIKE 'Unknown storage engine%')"
 
 // listTables returns the tables of a query with the columns db and name.
-func listTables(ctx context.Context, c mysqlctl.Conn, query string) (tables []mysqlctl.Table, _ error) {
+func listTables(ctx context.Context, c mysqlctl.Conn, query string) (tables []lexer.TableName, _ error) {
 	rows, err := instance.Rows(ctx, c, query)
 	if err != nil {
 		return nil, fmt.Errorf("list the tables: %w", err)
 	}
 	for _, row := range rows {
-		tables = append(tables, mysqlctl.Table{Schema: row["db"], Name: row["name"]})
+		tables = append(tables, lexer.TableName{Schema: row["db"], Table: row["name"]})
 	}
 	return tables, nil
 }
@@ -52,7 +52,7 @@ const byColumns = "columns:"
 // not read the tables that ignore matches, and returns notRead for them. Checksums can be compared within one
 // release series.
 func checksums(ctx context.Context, s *scratch.Server, ignore search.Tables, show Progress) (map[string]string, error) {
-	var tables, unstable []mysqlctl.Table
+	var tables, unstable []lexer.TableName
 	err := s.On(ctx, func(c mysqlctl.Conn) (err error) {
 		if err := checkTables(ctx, c, show); err != nil { // in the zone of the server, as its indexes are
 			return err
@@ -70,8 +70,8 @@ func checksums(ctx context.Context, s *scratch.Server, ignore search.Tables, sho
 		s,
 		tables,
 		show,
-		func(ctx context.Context, c mysqlctl.Conn, t mysqlctl.Table) (string, error) {
-			if len(ignore) > 0 && ignore.Match(t.Schema, t.Name) {
+		func(ctx context.Context, c mysqlctl.Conn, t lexer.TableName) (string, error) {
+			if len(ignore) > 0 && ignore.Match(t.Schema, t.Table) {
 				return notRead, nil
 			}
 			return tableChecksum(ctx, c, t, slices.Contains(unstable, t))
@@ -89,10 +89,10 @@ type connector interface {
 
 // sumTables calls sum for each table, on several connections. The first error ends all of them.
 func sumTables(
-	ctx context.Context, s connector, tables []mysqlctl.Table, show Progress,
-	sum func(context.Context, mysqlctl.Conn, mysqlctl.Table) (string, error),
+	ctx context.Context, s connector, tables []lexer.TableName, show Progress,
+	sum func(context.Context, mysqlctl.Conn, lexer.TableName) (string, error),
 ) (map[string]string, error) {
-	queue := make(chan mysqlctl.Table, len(tables))
+	queue := make(chan lexer.TableName, len(tables))
 	for _, t := range tables {
 		queue <- t
 	}
@@ -110,10 +110,10 @@ func sumTables(
 			mu.Unlock()
 			value, err := sum(ctx, c, t)
 			if err != nil {
-				return fmt.Errorf("read the table %s: %w", t, err)
+				return fmt.Errorf("read the table %s: %w", t.Quoted(), err)
 			}
 			mu.Lock()
-			sums[t.String()] = value
+			sums[t.Quoted()] = value
 			mu.Unlock()
 		}
 		return nil
@@ -127,9 +127,9 @@ func sumTables(
 const notRead = "not read"
 
 // tableChecksum takes CHECKSUM TABLE where it can, because that is the fastest way.
-func tableChecksum(ctx context.Context, c mysqlctl.Conn, t mysqlctl.Table, unstable bool) (string, error) {
+func tableChecksum(ctx context.Context, c mysqlctl.Conn, t lexer.TableName, unstable bool) (string, error) {
 	if !c.MariaDB() && !unstable {
-		return checksum(ctx, c, checksumTable(t.String()))
+		return checksum(ctx, c, checksumTable(t.Quoted()))
 	}
 	sql, partial, err := checksumOfColumns(ctx, c, t)
 	switch {
@@ -139,7 +139,7 @@ func tableChecksum(ctx context.Context, c mysqlctl.Conn, t mysqlctl.Table, unsta
 		sum, err := checksum(ctx, c, sql)
 		return byColumns + sum, err
 	case !partial:
-		sql = checksumTable(t.String())
+		sql = checksumTable(t.Quoted())
 	}
 	return checksum(ctx, c, sql)
 }
@@ -167,11 +167,11 @@ func checksum(ctx context.Context, c mysqlctl.Conn, sql string) (string, error) 
 // checksumOfColumns returns a query for the checksum of a table, and whether it leaves out columns. These are
 // virtual columns, which may be random, and MariaDB's own transaction ids in row versions. MariaDB's CHECKSUM TABLE
 // depends on both.
-func checksumOfColumns(ctx context.Context, c mysqlctl.Conn, t mysqlctl.Table) (sql string, partial bool, _ error) {
+func checksumOfColumns(ctx context.Context, c mysqlctl.Conn, t lexer.TableName) (sql string, partial bool, _ error) {
 	columns, err := instance.Rows(ctx, c, "SELECT column_name AS name, data_type AS type, extra LIKE '%VIRTUAL%' OR "+
 		"data_type = 'bigint' AND generation_expression IN ('ROW START', 'ROW END') AS unstable "+
 		"FROM information_schema.columns WHERE table_schema = "+instance.Literal(t.Schema)+
-		" AND table_name = "+instance.Literal(t.Name)+" ORDER BY ordinal_position")
+		" AND table_name = "+instance.Literal(t.Table)+" ORDER BY ordinal_position")
 	var values []string
 	for _, column := range columns {
 		value := lexer.QuoteName(column["name"])
@@ -186,5 +186,5 @@ func checksumOfColumns(ctx context.Context, c mysqlctl.Conn, t mysqlctl.Table) (
 		}
 	}
 	row := "CRC32(CONCAT_WS(',', ''" + strings.Join(values, "") + "))"
-	return "SELECT IFNULL(SUM(" + row + "), 0) AS Checksum FROM " + t.String(), len(values) < len(columns), err
+	return "SELECT IFNULL(SUM(" + row + "), 0) AS Checksum FROM " + t.Quoted(), len(values) < len(columns), err
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -47,20 +48,20 @@ func (s *sessions) Exec(context.Context, string) (wire.OK, error) {
 // TestChecksumsInParallel: a large table delays no other one, and an error ends its reading.
 func TestChecksumsInParallel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tables := make([]mysqlctl.Table, 100)
+		tables := make([]lexer.TableName, 100)
 		for i := range tables {
-			tables[i] = mysqlctl.Table{Schema: "d", Name: fmt.Sprint(i)}
+			tables[i] = lexer.TableName{Schema: "d", Table: fmt.Sprint(i)}
 		}
 		var s sessions
-		sum := func(ctx context.Context, _ mysqlctl.Conn, t mysqlctl.Table) (string, error) {
-			switch t.Name {
+		sum := func(ctx context.Context, _ mysqlctl.Conn, t lexer.TableName) (string, error) {
+			switch t.Table {
 			case "0":
 				<-ctx.Done()
 				return "", ctx.Err()
 			case "99":
 				return "", errors.New("corrupt")
 			}
-			return t.Name, nil
+			return t.Table, nil
 		}
 		sums, err := sumTables(t.Context(), &s, tables, func(string, string, uint64, uint64) {}, sum)
 		wantError(t, err, "`d`.`99`: corrupt")

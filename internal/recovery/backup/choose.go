@@ -12,12 +12,12 @@ import (
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/history"
-	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
 
@@ -32,7 +32,7 @@ type Request struct {
 	CatchUp bool
 	// Only has the tables that the caller needs, or none for the whole server. The other tables may then keep the
 	// rows of the backup, unless FullReplay is set.
-	Only       []scan.Name
+	Only       []lexer.TableName
 	FullReplay bool
 	// FallsBack is called if the full replay turns out to be needed after Planned. It may be nil.
 	FallsBack func(why string)

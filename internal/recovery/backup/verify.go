@@ -41,12 +41,12 @@ func repairLogTables(ctx context.Context, c mysqlctl.Conn) error {
 	tables, err := listTables(ctx, c, "SELECT table_schema AS db, table_name AS name FROM information_schema.tables "+
 		"WHERE "+logTables+" AND NOT engine <=> 'CSV'")
 	for _, t := range tables {
-		rows, err := instance.Rows(ctx, c, "REPAIR LOCAL TABLE "+t.String())
+		rows, err := instance.Rows(ctx, c, "REPAIR LOCAL TABLE "+t.Quoted())
 		if len(rows) == 0 || rows[len(rows)-1]["Msg_text"] != "OK" {
-			_, err = c.Exec(ctx, "TRUNCATE TABLE "+t.String())
+			_, err = c.Exec(ctx, "TRUNCATE TABLE "+t.Quoted())
 		}
 		if err != nil {
-			return fmt.Errorf("repair %s in the copy: %w", t, err)
+			return fmt.Errorf("repair %s in the copy: %w", t.Quoted(), err)
 		}
 	}
 	return err
@@ -66,13 +66,13 @@ func checkTables(ctx context.Context, c mysqlctl.Conn, show Progress) error {
 	}
 	for i, t := range tables {
 		show("checking tables", "tables", uint64(i), uint64(len(tables)))
-		rows, err := instance.Rows(ctx, c, "CHECK TABLE "+t.String())
+		rows, err := instance.Rows(ctx, c, "CHECK TABLE "+t.Quoted())
 		if err != nil {
-			return fmt.Errorf("check the table %s: %w", t, err)
+			return fmt.Errorf("check the table %s: %w", t.Quoted(), err)
 		}
 		for _, row := range rows {
 			if strings.EqualFold(row["Msg_type"], "error") {
-				return fmt.Errorf("%w for %s: %s", errCorruptTable, t, row["Msg_text"])
+				return fmt.Errorf("%w for %s: %s", errCorruptTable, t.Quoted(), row["Msg_text"])
 			}
 		}
 	}

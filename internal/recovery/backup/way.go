@@ -10,8 +10,8 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/table"
-	"kingbus/internal/storage/scan"
 )
 
 // A restore of some tables applies only their rows events, if nothing else can reach them. Three steps can each
@@ -34,10 +34,10 @@ type Way struct {
 
 func fullWay(reason string) *Way { return &Way{Full: true, Reason: reason} }
 
-func rowsWay(tables []scan.Name) *Way {
+func rowsWay(tables []lexer.TableName) *Way {
 	w := new(Way)
 	for _, n := range tables {
-		w.Tables = append(w.Tables, table.Name(n).String())
+		w.Tables = append(w.Tables, n.String())
 	}
 	return w
 }
@@ -48,7 +48,7 @@ func (c *choice) planWay(ctx context.Context, p *Plan) (err error) {
 	case len(c.Only) == 0:
 	case c.FullReplay:
 		p.Replay = fullWay("--full-replay asks for it")
-	case slices.ContainsFunc(c.Only, func(n scan.Name) bool { return n.Table == "" }):
+	case slices.ContainsFunc(c.Only, lexer.TableName.IsDatabase):
 		p.Replay = fullWay("a whole database is requested")
 	default:
 		began := time.Now()

@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
@@ -39,7 +40,7 @@ func openChildren(ctx context.Context, c mysqlctl.Conn, limit time.Duration) err
 		"UNION SELECT table_schema, table_name FROM information_schema.columns WHERE extra LIKE '%VIRTUAL%') v)")
 	for _, t := range tables {
 		// Unlike SELECT, this statement works with any privilege on the table.
-		_, err = c.Query(ctx, "SHOW CREATE TABLE "+quoted(scan.Name{Schema: t["db"], Table: t["name"]}))
+		_, err = c.Query(ctx, "SHOW CREATE TABLE "+lexer.TableName{Schema: t["db"], Table: t["name"]}.Quoted())
 		if unlessRefused(err) != nil {
 			break
 		}
@@ -56,7 +57,7 @@ func unlessRefused(err error) error {
 }
 
 // children has the tables whose rows change when a row of their parent is deleted, by parent.
-type children map[scan.Name][]scan.Name
+type children map[lexer.TableName][]lexer.TableName
 
 // readChildren adds the keys of a server to known, if the source can have the bug that replacedParents looks for.
 func (g Goal) readChildren(ctx context.Context, c mysqlctl.Conn, known children) error {
@@ -67,14 +68,14 @@ func (g Goal) readChildren(ctx context.Context, c mysqlctl.Conn, known children)
 		"unique_constraint_schema AS parent_db, referenced_table_name AS parent "+
 		"FROM information_schema.referential_constraints WHERE delete_rule IN ('CASCADE', 'SET NULL')")
 	for _, k := range keys {
-		parent := scan.Name{Schema: k["parent_db"], Table: k["parent"]}
-		known[parent] = append(known[parent], scan.Name{Schema: k["db"], Table: k["name"]})
+		parent := lexer.TableName{Schema: k["parent_db"], Table: k["parent"]}
+		known[parent] = append(known[parent], lexer.TableName{Schema: k["db"], Table: k["name"]})
 	}
 	return err
 }
 
 // below returns all tables that the deletion of a parent can reach.
-func (c children) below(parent scan.Name) (all []scan.Name) {
+func (c children) below(parent lexer.TableName) (all []lexer.TableName) {
 	for next := slices.Clone(c[parent]); len(next) > 0; next = next[1:] {
 		if !slices.Contains(all, next[0]) {
 			all, next = append(all, next[0]), append(next, c[next[0]]...)
@@ -104,12 +105,12 @@ func (g Goal) replacedParents(ctx context.Context, backup gtid.Set, keys childre
 	err = g.eachLackingIn(ctx, sieve, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
 		report(tx.Position)
 		in.NoTables = false
-		var deleted []scan.Name // by the present statement
+		var deleted []lexer.TableName // by the present statement
 		return true, eachEvent(in, func(e *scan.Event) {
 			if e.Change == "" || len(e.Data) <= flagsAt {
 				return
 			}
-			name, flags := scan.Name{Schema: e.Table.Schema, Table: e.Table.Name}, e.Data[flagsAt]
+			name, flags := lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}, e.Data[flagsAt]
 			cascades := flags&(rows.FlagSQLForeignKeys|rows.FlagNoForeignKeyChecks) == rows.FlagSQLForeignKeys
 			switch had := slices.Contains(deleted, name); {
 			case e.Change == rows.Delete && cascades && !e.Undone && keys[name] != nil && !had:

@@ -3,6 +3,7 @@ package restore
 import (
 	"slices"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
@@ -14,7 +15,7 @@ type Doubt struct {
 	// GTIDs has the first transactions that cause it, if those are known.
 	GTIDs []string `json:"gtids,omitempty"`
 
-	tables []scan.Name // all that it concerns; none if it may concern any table
+	tables []lexer.TableName // all that it concerns; none if it may concern any table
 }
 
 // Doubts is the list of doubts that each kind of restore has.
@@ -38,13 +39,13 @@ func (d Doubts) Texts() (texts []string) {
 }
 
 // About returns the doubts that may concern a table, or a database if the name has no table.
-func (d Doubts) About(n scan.Name) Doubts {
+func (d Doubts) About(n lexer.TableName) Doubts {
 	return slices.DeleteFunc(slices.Clone(d), func(doubt Doubt) bool {
-		return len(doubt.tables) > 0 && !slices.ContainsFunc(doubt.tables, func(t scan.Name) bool {
+		return len(doubt.tables) > 0 && !slices.ContainsFunc(doubt.tables, func(t lexer.TableName) bool {
 			if n.Table == "" {
 				t.Table = ""
 			}
-			return scan.Effect{Tables: []scan.Name{t}}.Touches(n.Schema, n.Table)
+			return scan.Effect{Tables: []lexer.TableName{t}}.Touches(n.Schema, n.Table)
 		})
 	})
 }

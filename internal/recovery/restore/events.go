@@ -94,5 +94,5 @@ func eventName(c *lexer.Cursor, schema string) string {
 	if c.AcceptOp(".") {
 		schema, name = name, c.Next().Text
 	}
-	return strings.ToLower(quoted(scan.Name{Schema: schema, Table: name}))
+	return strings.ToLower(lexer.TableName{Schema: schema, Table: name}.Quoted())
 }

@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
@@ -19,12 +20,12 @@ const RebuildFulltext = "drop all FULLTEXT indexes of the table, and add each in
 // fulltexts finds the FULLTEXT indexes that a replay builds. InnoDB takes their stopwords from the session, at each
 // rebuild of the table. The binlog does not have those variables.
 type fulltexts struct {
-	tables []scan.Name // that have such an index, or have had one
+	tables []lexer.TableName // that have such an index, or have had one
 	built  suspects
 }
 
 // fulltextTables returns the tables of a server that have a FULLTEXT index.
-func fulltextTables(ctx context.Context, c mysqlctl.Conn) (tables []scan.Name, _ error) {
+func fulltextTables(ctx context.Context, c mysqlctl.Conn) (tables []lexer.TableName, _ error) {
 	sql := "SELECT DISTINCT TABLE_SCHEMA AS db, TABLE_NAME AS t FROM information_schema.STATISTICS " +
 		"WHERE INDEX_TYPE = 'FULLTEXT'"
 	if c.MariaDB() { // for STATISTICS, it would open all tables, and connect to the servers of remote ones
@@ -34,22 +35,22 @@ func fulltextTables(ctx context.Context, c mysqlctl.Conn) (tables []scan.Name, _
 	}
 	rows, err := instance.Rows(ctx, c, sql)
 	for _, row := range rows {
-		tables = append(tables, scan.Name{Schema: row["db"], Table: row["t"]})
+		tables = append(tables, lexer.TableName{Schema: row["db"], Table: row["t"]})
 	}
 	return tables, err
 }
 
-func (f *fulltexts) has(n scan.Name) bool {
+func (f *fulltexts) has(n lexer.TableName) bool {
 	return scan.Effect{Tables: f.tables}.Touches(n.Schema, n.Table)
 }
 
 // builtBy returns the tables whose FULLTEXT index a statement may build.
-func (f *fulltexts) builtBy(s *scan.Statement) []scan.Name {
+func (f *fulltexts) builtBy(s *scan.Statement) []lexer.TableName {
 	b := s.Build()
 	if b.Fulltext || slices.ContainsFunc(b.Like, f.has) {
 		return b.Tables
 	}
-	return slices.DeleteFunc(b.Tables, func(n scan.Name) bool { return !f.has(n) })
+	return slices.DeleteFunc(b.Tables, func(n lexer.TableName) bool { return !f.has(n) })
 }
 
 // needs reports whether follow has to see the statements of a frame.
@@ -68,7 +69,7 @@ func (f *fulltexts) follow(s *scan.Statement, id gtid.GTID) {
 	if len(built) > 0 {
 		f.built.add(scan.Effect{Tables: built}, id, "builds")
 	}
-	f.tables = append(f.tables, slices.DeleteFunc(slices.Clone(built), func(n scan.Name) bool {
+	f.tables = append(f.tables, slices.DeleteFunc(slices.Clone(built), func(n lexer.TableName) bool {
 		return slices.Contains(f.tables, n)
 	})...)
 	switch {
@@ -83,8 +84,8 @@ func (f *fulltexts) follow(s *scan.Statement, id gtid.GTID) {
 }
 
 // renamed returns the names of some tables after a statement. If only the case differs, both names count.
-func renamed(tables []scan.Name, moves []scan.Move) (after []scan.Name) {
-	after = slices.DeleteFunc(slices.Clone(tables), func(n scan.Name) bool {
+func renamed(tables []lexer.TableName, moves []scan.Move) (after []lexer.TableName) {
+	after = slices.DeleteFunc(slices.Clone(tables), func(n lexer.TableName) bool {
 		return slices.ContainsFunc(moves, func(m scan.Move) bool { return m.From == n })
 	})
 	for _, m := range moves {

@@ -7,13 +7,14 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
 // implicit is a trigger or a default that can give another value at each run. Only a change in statement format
 // runs it again in a replay.
 type implicit struct {
-	table   scan.Name
+	table   lexer.TableName
 	on      scan.Kind
 	trigger bool
 	why     string // it follows the words "the statement"
@@ -35,10 +36,10 @@ func (l *implicits) read(ctx context.Context, c instance.Querier) (grown bool, _
 			return false, err
 		}
 		for _, row := range rows {
-			x := implicit{table: scan.Name{Schema: row["db"], Table: row["t"]}}
+			x := implicit{table: lexer.TableName{Schema: row["db"], Table: row["t"]}}
 			what, body := "may take a default", strings.ReplaceAll(row["body"], `\'`, "'") // as MySQL shows quotes
 			if x.trigger = row["name"] != ""; x.trigger {
-				what = "fires the trigger " + quoted(scan.Name{Schema: row["db"], Table: row["name"]})
+				what = "fires the trigger " + lexer.TableName{Schema: row["db"], Table: row["name"]}.Quoted()
 				body = row["body"]
 			}
 			why := scan.VaryingValue(body)

@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
@@ -24,12 +25,12 @@ type memoryReplay struct {
 	show     func(looked)
 	warnings []string
 	// always are the tables that each filter has.
-	always []mysqlctl.Table
+	always []lexer.TableName
 }
 
 // finish takes the results of await, and returns them for the rest of the replay.
 func (m *memoryReplay) finish(ctx context.Context, st looked, failed error) (looked, error) {
-	var ignored []mysqlctl.Table
+	var ignored []lexer.TableName
 	for errors.Is(failed, ErrApply) {
 		engines, err := m.conn.OtherEngines(ctx)
 		table, found := failedMemoryTable(st, engines)
@@ -46,7 +47,7 @@ func (m *memoryReplay) finish(ctx context.Context, st looked, failed error) (loo
 		} else { // another worker may have been interrupted in this statement
 			st, failed = m.replay(ctx, end, nil)
 		}
-		warning := "the MEMORY table " + table.String() + " is empty in a backup, so the replay has left out changes " +
+		warning := "the MEMORY table " + table.Quoted() + " is empty in a backup, so the replay has left out changes " +
 			"of its rows. A statement that copies from it lacks those rows"
 		if !slices.Contains(m.warnings, warning) {
 			m.warnings = append(m.warnings, warning)
@@ -59,17 +60,17 @@ func (m *memoryReplay) finish(ctx context.Context, st looked, failed error) (loo
 	return st, failed
 }
 
-func failedMemoryTable(st looked, engines map[mysqlctl.Table]string) (mysqlctl.Table, bool) {
+func failedMemoryTable(st looked, engines map[lexer.TableName]string) (lexer.TableName, bool) {
 	for table, engine := range engines {
 		if engine == "MEMORY" && st.FailedAt(table) {
 			return table, true
 		}
 	}
-	return mysqlctl.Table{}, false
+	return lexer.TableName{}, false
 }
 
 // replay brings the server to a place.
-func (m *memoryReplay) replay(ctx context.Context, end stream.Place, without []mysqlctl.Table) (looked, error) {
+func (m *memoryReplay) replay(ctx context.Context, end stream.Place, without []lexer.TableName) (looked, error) {
 	part := m.Goal
 	part.place = end
 	from, err := m.with(ctx, part.account())
@@ -85,7 +86,7 @@ func (m *memoryReplay) replay(ctx context.Context, end stream.Place, without []m
 // nextPart returns the end of the next transactions that have only rows events. If the first one has a
 // statement, it returns the end of that one.
 func (m *memoryReplay) nextPart(
-	ctx context.Context, st looked, failed mysqlctl.Table, engines map[mysqlctl.Table]string,
+	ctx context.Context, st looked, failed lexer.TableName, engines map[lexer.TableName]string,
 ) (place stream.Place, onlyRows bool, err error) {
 	var end binlog.Position
 	begun := true // the server may have begun the transaction
@@ -95,13 +96,13 @@ func (m *memoryReplay) nextPart(
 		err := eachEvent(in, func(e *scan.Event) {
 			statement = statement || e.Statement != nil && !e.Statement.Comment
 			if e.Table != nil {
-				t := mysqlctl.Table{Schema: e.Table.Schema, Name: e.Table.Name}
+				t := lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}
 				changes, lasting = changes || t == failed, lasting || engines[t] != "" && engines[t] != "MEMORY"
 			}
 		})
 		if changes && (lasting || statement && end.File == "") { // a second attempt could change a table twice
 			return false, refuse(laterOrBefore, "%w: %s changes the MEMORY table %s, which is empty in a backup. "+
-				"It also has a statement, or changes a table that cannot roll back", ErrApply, tx.GTID, failed)
+				"It also has a statement, or changes a table that cannot roll back", ErrApply, tx.GTID, failed.Quoted())
 		}
 		begun = begun && !changes
 		if !statement || end.File == "" {

@@ -17,7 +17,7 @@ import (
 // error for that, so only the binlog shows it.
 
 // lackingTables are the MEMORY tables that may lack rows from before the backup.
-type lackingTables []scan.Name
+type lackingTables []lexer.TableName
 
 // memoryCopies warns of the statements after a backup that may copy rows from its MEMORY tables. It reads the
 // binlog only if the server has such tables.
@@ -29,19 +29,19 @@ func (g Goal) memoryCopies(ctx context.Context, c mysqlctl.Conn, backup gtid.Set
 	}
 	var lacking lackingTables
 	for _, row := range rows {
-		lacking = append(lacking, scan.Name{Schema: row["db"], Table: row["name"]})
+		lacking = append(lacking, lexer.TableName{Schema: row["db"], Table: row["name"]})
 	}
-	warned := map[[2]scan.Name]bool{}
+	warned := map[[2]lexer.TableName]bool{}
 	err = g.eachLacking(ctx, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
 		err := eachEvent(in, func(e *scan.Event) {
 			if e.Statement == nil || e.Statement.Comment {
 				return
 			}
-			if from, to, copies := lacking.follow(e.Statement); copies && !warned[[2]scan.Name{from, to}] {
-				warned[[2]scan.Name{from, to}] = true
+			if from, to, copies := lacking.follow(e.Statement); copies && !warned[[2]lexer.TableName{from, to}] {
+				warned[[2]lexer.TableName{from, to}] = true
 				warnings = append(warnings, fmt.Sprintf("%s may lack rows, or have wrong values: %s takes them from "+
 					"the MEMORY table %s, which is empty in a backup. Check the table, or use a later backup",
-					quoted(to), tx.GTID, quoted(from)))
+					to.Quoted(), tx.GTID, from.Quoted()))
 			}
 		})
 		return len(lacking) > 0, err
@@ -49,11 +49,9 @@ func (g Goal) memoryCopies(ctx context.Context, c mysqlctl.Conn, backup gtid.Set
 	return warnings, g.r.explain(err)
 }
 
-func quoted(n scan.Name) string { return mysqlctl.Table{Schema: n.Schema, Name: n.Table}.String() }
-
 // follow takes the next statement, and reports whether it may copy rows from one of the tables into a table that
 // keeps them.
-func (l *lackingTables) follow(s *scan.Statement) (from, to scan.Name, copies bool) {
+func (l *lackingTables) follow(s *scan.Statement) (from, to lexer.TableName, copies bool) {
 	e := s.Effect()
 	if len(e.Tables) == 0 {
 		return from, to, false
@@ -64,16 +62,16 @@ func (l *lackingTables) follow(s *scan.Statement) (from, to scan.Name, copies bo
 			return slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(t.Text, word) })
 		})
 	}
-	isLacking := func(n scan.Name) bool { return slices.Contains(*l, n) }
+	isLacking := func(n lexer.TableName) bool { return slices.Contains(*l, n) }
 	target := slices.IndexFunc(e.Tables, isLacking)
-	other := slices.IndexFunc(e.Tables, func(n scan.Name) bool { return !isLacking(n) })
-	named := slices.IndexFunc(*l, func(n scan.Name) bool { return has(n.Table) })
+	other := slices.IndexFunc(e.Tables, func(n lexer.TableName) bool { return !isLacking(n) })
+	named := slices.IndexFunc(*l, func(n lexer.TableName) bool { return has(n.Table) })
 	switch {
 	case named >= 0 && other >= 0 && (e.Kind.ChangesRows() || has("SELECT") && !has("VIEW")):
 		return (*l)[named], e.Tables[other], true
 	case e.Drops: // all later rows are in the binlog
-		*l = slices.DeleteFunc(*l, func(n scan.Name) bool {
-			return slices.Contains(e.Tables, n) || slices.Contains(e.Tables, scan.Name{Schema: n.Schema})
+		*l = slices.DeleteFunc(*l, func(n lexer.TableName) bool {
+			return slices.Contains(e.Tables, n) || slices.Contains(e.Tables, lexer.TableName{Schema: n.Schema})
 		})
 	case target < 0 || e.Kind != scan.DDL || strings.EqualFold(tokens[0].Text, "CREATE"):
 	case has("ENGINE") && !has("MEMORY", "HEAP"):

@@ -22,7 +22,7 @@ import (
 // each such statement is a part of its own, without the filter. It then works, or it stops the replay.
 
 // remoteTables are the tables of instance.RemoteEngines at a position in the binlog.
-type remoteTables []scan.Name
+type remoteTables []lexer.TableName
 
 // readRemoteTables returns those of a server. MariaDB names an engine that it lacks only in the comment.
 func readRemoteTables(ctx context.Context, c mysqlctl.Conn) (tables remoteTables, _ error) {
@@ -30,20 +30,20 @@ func readRemoteTables(ctx context.Context, c mysqlctl.Conn) (tables remoteTables
 		"WHERE table_type = 'BASE TABLE' AND LOWER(IFNULL(engine, table_comment)) RLIKE "+
 		instance.Literal("^(unknown storage engine ')?("+strings.Join(instance.RemoteEngines, "|")+")'?$"))
 	for _, row := range rows {
-		tables = append(tables, scan.Name{Schema: row["db"], Table: row["name"]})
+		tables = append(tables, lexer.TableName{Schema: row["db"], Table: row["name"]})
 	}
 	return tables, err
 }
 
-func (l remoteTables) has(n scan.Name) bool { return slices.Contains(l, n) }
+func (l remoteTables) has(n lexer.TableName) bool { return slices.Contains(l, n) }
 
 // handling says how a statement is replayed.
 type handling struct {
 	// alone means that it needs a part of its own. That part has a filter for the tables in without.
 	alone   bool
-	without []scan.Name
+	without []lexer.TableName
 	// orWithout is the filter for a second attempt, if the server lacks the table or its engine.
-	orWithout []scan.Name
+	orWithout []lexer.TableName
 	// doubt says what the result lacks if a filter leaves the statement out.
 	doubt string
 }
@@ -62,7 +62,7 @@ func (l *remoteTables) follow(s *scan.Statement) handling {
 	case slices.Contains(instance.RemoteEngines, engine):
 		*l = append(*l, local...)
 		return handling{alone: true, without: tables, doubt: fmt.Sprintf(unloaded+"%s did not get the engine %s. "+
-			"Define that table again", quoted(tables[0]), strings.ToUpper(engine))}
+			"Define that table again", tables[0].Quoted(), strings.ToUpper(engine))}
 	case len(tables) == 1 && tables[0].Table == "" && slices.ContainsFunc(*l, targetOf(e)):
 		forget()
 		return handling{alone: true}
@@ -74,13 +74,13 @@ func (l *remoteTables) follow(s *scan.Statement) handling {
 			return handling{alone: true}
 		}
 		return handling{alone: true, orWithout: tables, doubt: fmt.Sprintf(unloaded+"%s was not dropped. Drop that "+
-			"table if it exists", quoted(tables[0]))}
+			"table if it exists", tables[0].Quoted())}
 	case engine != "" || creates && e.Drops: // it becomes a local table
 		forget()
 		return handling{alone: true}
 	}
 	h := handling{doubt: fmt.Sprintf(unloaded+"the replay has left out statements that change %s, with the effects "+
-		"of their triggers. Check the definition of that table", quoted(tables[0]))}
+		"of their triggers. Check the definition of that table", tables[0].Quoted())}
 	switch renames := e.Kind == scan.DDL && len(tables) == 2 && l.has(tables[0]) && !e.Removes; {
 	case len(local) == 0:
 		return h
@@ -157,12 +157,9 @@ func (r *remoteReplay) run(ctx context.Context, st looked) (looked, error) {
 	return st, nil
 }
 
-func (r *remoteReplay) replay(ctx context.Context, end stream.Place, without []scan.Name) (looked, error) {
+func (r *remoteReplay) replay(ctx context.Context, end stream.Place, without []lexer.TableName) (looked, error) {
 	m := r.memory
-	m.place, m.always = end, nil
-	for _, n := range without {
-		m.always = append(m.always, mysqlctl.Table{Schema: n.Schema, Name: n.Table})
-	}
+	m.place, m.always = end, without
 	st, err := m.replay(ctx, end, nil)
 	return m.finish(ctx, st, err)
 }

@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/storage/scan"
 )
@@ -18,9 +19,9 @@ import (
 // Selection has the tables whose rows events a replay applies.
 type Selection interface {
 	// Has reports whether the replay keeps a table current.
-	Has(scan.Name) bool
+	Has(lexer.TableName) bool
 	// IsSequence reports whether such a table is a sequence of MariaDB.
-	IsSequence(scan.Name) bool
+	IsSequence(lexer.TableName) bool
 }
 
 // ReplayRows brings some tables of a private server to the moment, and leaves the others and the GTIDs as they are.
@@ -86,12 +87,12 @@ func (w *RowWriter) transaction(ctx context.Context, in *scan.Reader, tx *scan.T
 		if e.Change == "" {
 			continue
 		}
-		switch name := (scan.Name{Schema: e.Table.Schema, Table: e.Table.Name}); {
+		switch name := (lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}); {
 		case !only.Has(name):
 		case tx.GTID.IsZero(): // the Survey does not see that in a part without statements
 			err = fmt.Errorf("%s has no GTID", transactionName(tx))
 		case e.Undone && only.IsSequence(name):
-			err = fmt.Errorf("%s rolls back a change of the sequence %s", tx.GTID, quoted(name))
+			err = fmt.Errorf("%s rolls back a change of the sequence %s", tx.GTID, name.Quoted())
 		case !e.Undone:
 			err = w.Add(ctx, in.Format(), e)
 		}

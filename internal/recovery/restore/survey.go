@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
@@ -18,18 +19,18 @@ type Survey struct {
 	anywhere string
 	// mentioned has the first DDL that may refer to a name, and targeted the first one that changes it. The
 	// names are in lower case.
-	mentioned, targeted map[scan.Name]string
+	mentioned, targeted map[lexer.TableName]string
 }
 
 // Accounts stands for the accounts and their privileges among the arguments of Survey.Obstacle.
-var Accounts = scan.Name{Schema: "mysql", Table: "user"}
+var Accounts = lexer.TableName{Schema: "mysql", Table: "user"}
 
 // maxMentioned limits the memory of a Survey.
 const maxMentioned = 1 << 19
 
 // Survey reads the binlog of the replay on a backup. It skips the parts of the archive whose lists show no
 // statement, and ends at the first obstacle for some tables. It fails only if ctx ends.
-func (g Goal) Survey(ctx context.Context, backup gtid.Set, tables []scan.Name) (*Survey, error) {
+func (g Goal) Survey(ctx context.Context, backup gtid.Set, tables []lexer.TableName) (*Survey, error) {
 	s := new(Survey)
 	all := g.r.whole(g.place).Executed.Clone()
 	all.AddSet(backup)
@@ -114,22 +115,22 @@ func (s *Survey) statement(tx *scan.Transaction, st *scan.Statement) {
 	case e.Kind == scan.DDL && e.Object == scan.OtherObject:
 		s.found(tx, "has DDL of a trigger, a view, a routine or another object that is no table")
 	case e.Object == scan.DatabaseObject:
-		s.note(by, nil, []scan.Name{{Schema: e.Database}})
+		s.note(by, nil, []lexer.TableName{{Schema: e.Database}})
 	case e.Kind != scan.Other:
 		s.note(by, mentions, e.Tables)
 	case st.Harmless(): // OPTIMIZE TABLE rebuilds a table
 		s.note(by, nil, st.Build().Tables)
 	default:
-		s.note(by, nil, []scan.Name{{Schema: Accounts.Schema}})
+		s.note(by, nil, []lexer.TableName{{Schema: Accounts.Schema}})
 	}
 	if len(s.mentioned)+len(s.targeted) > maxMentioned {
 		s.found(tx, "follows more DDL than kingbus keeps track of")
 	}
 }
 
-func (s *Survey) note(by string, mentions, targets []scan.Name) {
+func (s *Survey) note(by string, mentions, targets []lexer.TableName) {
 	if s.mentioned == nil {
-		s.mentioned, s.targeted = map[scan.Name]string{}, map[scan.Name]string{}
+		s.mentioned, s.targeted = map[lexer.TableName]string{}, map[lexer.TableName]string{}
 	}
 	for _, n := range mentions {
 		s.mentioned[lowered(n)] = cmp.Or(s.mentioned[lowered(n)], by)
@@ -139,30 +140,31 @@ func (s *Survey) note(by string, mentions, targets []scan.Name) {
 	}
 }
 
-func lowered(n scan.Name) scan.Name {
-	return scan.Name{Schema: strings.ToLower(n.Schema), Table: strings.ToLower(n.Table)}
+func lowered(n lexer.TableName) lexer.TableName {
+	return lexer.TableName{Schema: strings.ToLower(n.Schema), Table: strings.ToLower(n.Table)}
 }
 
 // Obstacle says why the rows events of some tables may not be all that changes them, or returns "". It also refuses
 // DDL that changes one of the related objects, but not DDL that only refers to those.
-func (s *Survey) Obstacle(tables, related []scan.Name) string {
+func (s *Survey) Obstacle(tables, related []lexer.TableName) string {
 	if s.anywhere != "" {
 		return s.anywhere
 	}
-	changes := func(n scan.Name) string {
-		return cmp.Or(s.targeted[lowered(n)], s.targeted[lowered(scan.Name{Schema: n.Schema})])
+	changes := func(n lexer.TableName) string {
+		return cmp.Or(s.targeted[lowered(n)], s.targeted[lowered(lexer.TableName{Schema: n.Schema})])
 	}
 	for _, n := range tables {
 		if by := changes(n); by != "" {
-			return fmt.Sprintf("%s may change %s", by, quoted(n))
+			return fmt.Sprintf("%s may change %s", by, n.Quoted())
 		}
 		if by := s.mentioned[lowered(n)]; by != "" {
-			return fmt.Sprintf("%s may refer to %s", by, quoted(n))
+			return fmt.Sprintf("%s may refer to %s", by, n.Quoted())
 		}
 	}
 	for _, n := range related {
 		if by := changes(n); by != "" {
-			return fmt.Sprintf("%s may change %s, which is related to the requested tables", by, quoted(n))
+			return fmt.Sprintf("%s may change %s.%s, which is related to the requested tables",
+				by, lexer.QuoteName(n.Schema), lexer.QuoteName(n.Table))
 		}
 	}
 	return ""

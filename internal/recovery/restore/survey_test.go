@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
@@ -61,7 +62,8 @@ func TestSurveyStatements(t *testing.T) {
 	} {
 		var s Survey
 		s.Event(surveyed(t), &scan.Event{Statement: &scan.Statement{Schema: "shop", Text: text}})
-		got := s.Obstacle([]scan.Name{{Schema: "shop", Table: "t"}}, []scan.Name{{Schema: "shop", Table: "c"}})
+		related := []lexer.TableName{{Schema: "shop", Table: "c"}}
+		got := s.Obstacle([]lexer.TableName{{Schema: "shop", Table: "t"}}, related)
 		if (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
@@ -98,7 +100,7 @@ func TestSurveyTransactions(t *testing.T) {
 		}
 		s.Event(tx, &c.event)
 		s.End(tx)
-		got := s.Obstacle([]scan.Name{{Schema: "shop", Table: "t"}}, []scan.Name{Accounts})
+		got := s.Obstacle([]lexer.TableName{{Schema: "shop", Table: "t"}}, []lexer.TableName{Accounts})
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) || strings.Contains(got, "hush") {
 			t.Errorf("%+v: got %q, want %q", c.event, got, c.want)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/scan"
 )
@@ -23,8 +24,8 @@ const (
 // suspect stands for the statements that change the same tables, and are unrepeatable for the same reason.
 type suspect struct {
 	why    string
-	named  []scan.Name // by the statements
-	tables []scan.Name // that may have their rows by now
+	named  []lexer.TableName // by the statements
+	tables []lexer.TableName // that may have their rows by now
 	gtids  []string
 	count  int
 }
@@ -38,7 +39,7 @@ func (g Goal) unrepeatable(
 	ctx context.Context,
 	backup gtid.Set,
 	hidden implicits,
-	fulltext []scan.Name,
+	fulltext []lexer.TableName,
 ) (Doubts, error) {
 	var all suspects
 	words := fulltexts{tables: slices.Clone(fulltext)}
@@ -110,9 +111,9 @@ func (l *suspects) needs(f *scan.Frame) bool {
 }
 
 // targetOf returns a function that reports whether a statement names a table, or its whole database.
-func targetOf(e scan.Effect) func(scan.Name) bool {
-	return func(n scan.Name) bool {
-		return slices.Contains(e.Tables, n) || slices.Contains(e.Tables, scan.Name{Schema: n.Schema})
+func targetOf(e scan.Effect) func(lexer.TableName) bool {
+	return func(n lexer.TableName) bool {
+		return slices.Contains(e.Tables, n) || slices.Contains(e.Tables, lexer.TableName{Schema: n.Schema})
 	}
 }
 
@@ -171,7 +172,7 @@ func (l *suspects) add(e scan.Effect, id gtid.GTID, why string) {
 func (x *suspect) names() string {
 	var names []string
 	for _, n := range x.tables {
-		names = append(names, quoted(n))
+		names = append(names, n.Quoted())
 	}
 	return cmp.Or(some(slices.Compact(slices.Sorted(slices.Values(names)))), "some tables")
 }

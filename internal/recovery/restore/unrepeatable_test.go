@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/scan"
 	"kingbus/test/kit/historytest"
@@ -17,8 +18,8 @@ func TestSuspects(t *testing.T) {
 	sid := set(t, sourceUUID+":1").SIDs()[0]
 	const number = " ADD id SERIAL; "
 	hidden := implicits{
-		{table: scan.Name{Schema: "d", Table: "t"}, on: scan.Insert, why: "may take a default"},
-		{table: scan.Name{Schema: "d", Table: "u"}, on: scan.Update, trigger: true, why: "fires"},
+		{table: lexer.TableName{Schema: "d", Table: "t"}, on: scan.Insert, why: "may take a default"},
+		{table: lexer.TableName{Schema: "d", Table: "u"}, on: scan.Update, trigger: true, why: "fires"},
 	}
 	for statements, want := range map[string]string{
 		"FLUSH TABLES; ALTER TABLE t" + number + "ALTER TABLE t FORCE":  "a statement in " + sourceUUID + ":2 numbers",
@@ -35,11 +36,11 @@ func TestSuspects(t *testing.T) {
 		for i, text := range strings.Split(statements, "; ") {
 			all.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{SID: sid, GNO: int64(i + 1)}, false, hidden)
 		}
-		got := strings.Join(all.doubts().About(scan.Name{Schema: "d", Table: "t"}).Texts(), "\n")
+		got := strings.Join(all.doubts().About(lexer.TableName{Schema: "d", Table: "t"}).Texts(), "\n")
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%.80s: got %q, want %q", statements, got, want)
 		}
-		if whole := all.doubts().About(scan.Name{Schema: "d"}); len(whole) != len(all) {
+		if whole := all.doubts().About(lexer.TableName{Schema: "d"}); len(whole) != len(all) {
 			t.Errorf("%.80s: the database has the doubts %v", statements, whole)
 		}
 	}
@@ -85,11 +86,11 @@ func TestFulltexts(t *testing.T) {
 		"ALTER TABLE t ADD FULLTEXT (a); DROP TABLE t":         false,
 		"CREATE TABLE t (`fulltext` INT); OPTIMIZE TABLE t, f": false,
 	} {
-		f := fulltexts{tables: []scan.Name{{Schema: "d", Table: "f"}}}
+		f := fulltexts{tables: []lexer.TableName{{Schema: "d", Table: "f"}}}
 		for text := range strings.SplitSeq(statements, "; ") {
 			f.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{GNO: 1})
 		}
-		if got := f.doubts().About(scan.Name{Schema: "d", Table: "t"}); (len(got) > 0) != want {
+		if got := f.doubts().About(lexer.TableName{Schema: "d", Table: "t"}); (len(got) > 0) != want {
 			t.Errorf("%s: got %v", statements, got)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/storage/scan"
 )
@@ -44,7 +45,7 @@ type collector struct {
 
 // view is a table as the search sees it.
 type view struct {
-	name     scan.Name
+	name     lexer.TableName
 	wanted   bool        // it passes Filter.Tables
 	table    *rows.Table // completed by its definition, if possible
 	asked    bool        // for the definition
@@ -73,7 +74,7 @@ func (c *collector) result() *found {
 		return nil
 	}
 	if len(c.connections) > 0 && c.tx.Connection == 0 {
-		c.note(NoteNoConnection, scan.Name{}, true, func(tx string) string {
+		c.note(NoteNoConnection, lexer.TableName{}, true, func(tx string) string {
 			return "the binlog does not say which connection wrote " + tx + ". MariaDB logs that from 11.5 on. " +
 				"Select by time, statement or value instead"
 		})
@@ -92,12 +93,12 @@ func (c *collector) selected() bool {
 	return (has || len(c.connections) == 0 || c.tx.Connection == 0) && c.named.has(c.tx)
 }
 
-func (c *collector) note(code string, about scan.Name, incomplete bool, text func(transaction string) string) {
+func (c *collector) note(code string, about lexer.TableName, incomplete bool, text func(transaction string) string) {
 	c.part.note(noteKey{code, about, incomplete}, c.tx, text)
 }
 
 // noted reports whether a note was returned already.
-func (c *collector) noted(code string, about scan.Name, incomplete bool) bool {
+func (c *collector) noted(code string, about lexer.TableName, incomplete bool) bool {
 	return c.notes[noteKey{code, about, incomplete}]
 }
 
@@ -111,11 +112,11 @@ func (c *collector) event(e *scan.Event) error {
 	case e.Statement != nil:
 		c.executed(e)
 	case e.Header.Type == binlog.TypeIncident:
-		c.note(NoteGap, scan.Name{}, true, func(tx string) string {
+		c.note(NoteGap, lexer.TableName{}, true, func(tx string) string {
 			return "the source has logged an incident in " + tx + ": changes may be missing from its binlog there"
 		})
 	case e.Header.Type == binlog.TypeMariaPartialRowData:
-		c.note(NoteUndecoded, scan.Name{}, true, func(tx string) string {
+		c.note(NoteUndecoded, lexer.TableName{}, true, func(tx string) string {
 			return tx + " has a rows event in several pieces, which kingbus cannot decode. Read it with mariadb-binlog"
 		})
 	}
@@ -126,7 +127,7 @@ func (c *collector) event(e *scan.Event) error {
 func (c *collector) matchesText(s *scan.Statement) bool {
 	matches := c.statement.matches(s)
 	if !matches && c.statement.mayMatch(s) {
-		c.note(NoteUndecoded, scan.Name{Table: "statement"}, true, func(tx string) string {
+		c.note(NoteUndecoded, lexer.TableName{Table: "statement"}, true, func(tx string) string {
 			return "a statement in " + tx + " is so long that only its beginning was compared with the pattern"
 		})
 	}
@@ -151,7 +152,7 @@ func (c *collector) executed(e *scan.Event) {
 		c.noteRemoval(effect)
 	case c.statement != nil && (wanted || effect.Kind.ChangesRows()) && !c.matchesText(e.Statement):
 	case !wanted && effect.Kind.ChangesRows() && c.wantsRows():
-		c.note(NoteNoRows, scan.Name{}, false, func(tx string) string {
+		c.note(NoteNoRows, lexer.TableName{}, false, func(tx string) string {
 			return tx + " is in statement format. The search cannot see what such statements change through " +
 				"triggers, views and functions. Set binlog_format=ROW at the source"
 		})
@@ -159,7 +160,7 @@ func (c *collector) executed(e *scan.Event) {
 	case !c.needsRows():
 		c.found.addStatement(e.Statement, effect, e.Undone, c.values)
 	case effect.Kind.ChangesRows() || effect.Removes:
-		c.note(NoteNoRows, scan.Name{Table: string(effect.Kind)}, true, func(tx string) string {
+		c.note(NoteNoRows, lexer.TableName{Table: string(effect.Kind)}, true, func(tx string) string {
 			return fmt.Sprintf(
 				"%s may have changed rows, but the binlog has only its statement. Values and numbers of "+
 					"rows cannot be compared. To list such statements, search for the kind %s without them",
@@ -181,7 +182,7 @@ func (c *collector) noteRemoval(effect scan.Effect) {
 			of = n.Schema + "." + cmp.Or(n.Table, "*")
 		}
 	}
-	c.note(NoteRemoved, scan.Name{Table: what}, false, func(tx string) string {
+	c.note(NoteRemoved, lexer.TableName{Table: what}, false, func(tx string) string {
 		return fmt.Sprintf("the %s in %s may have removed rows of %s, and the binlog lacks them. To list all such "+
 			"statements, search for the kind %s", what, tx, of, effect.Kind)
 	})
@@ -247,7 +248,7 @@ func (c *collector) hasStatement() bool {
 		return c.statement == nil || c.comment.matches
 	}
 	if c.statement.rows {
-		c.note(NoteNoStatement, scan.Name{}, true, func(tx string) string {
+		c.note(NoteNoStatement, lexer.TableName{}, true, func(tx string) string {
 			return "the binlog has the rows of " + tx + " without their statement. Search by table and kind, or set " +
 				"binlog_rows_query_log_events=ON at the source (MariaDB: binlog_annotate_row_events)"
 		})
@@ -261,7 +262,8 @@ func (c *collector) view(t *rows.Table) *view {
 		if c.columns += 1 + len(t.Columns); c.views == nil || c.columns > maxViews || c.operands > maxOperands {
 			c.views, c.columns, c.operands = map[*rows.Table]*view{}, 0, 0
 		}
-		v = &view{name: scan.Name{Schema: t.Schema, Table: t.Name}, wanted: c.tables.Match(t.Schema, t.Name), table: t}
+		name := lexer.TableName{Schema: t.Schema, Table: t.Name}
+		v = &view{name: name, wanted: c.tables.Match(t.Schema, t.Name), table: t}
 		v.activity = c.hints.saw(v.name)
 		if v.wanted {
 			c.setFilter(v)

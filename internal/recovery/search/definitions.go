@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/storage/scan"
@@ -24,16 +25,16 @@ const (
 // The search has seen the DDL in the newer parts. What follows its range is read when a definition
 // is. DDL later in the present part is not known in time: misused then asks to read the part again.
 type definitions struct {
-	tables  map[scan.Name]definition
+	tables  map[lexer.TableName]definition
 	columns int   // in tables
 	down    error // why the source cannot be asked, or nil
 	// altered has the newest DDL that has not kept the columns, by table or schema, in lower case. The zero
 	// Name stands for all tables.
-	altered map[scan.Name]alteration
+	altered map[lexer.TableName]alteration
 	// kept has the DDL that has added or redefined columns, by table. keptColumns counts these columns.
-	kept        map[scan.Name]map[binlog.Position]*scan.Alter
+	kept        map[lexer.TableName]map[binlog.Position]*scan.Alter
 	keptColumns int
-	used        map[scan.Name]bool // the tables whose definition the present part has used, in lower case
+	used        map[lexer.TableName]bool // the tables whose definition the present part has used, in lower case
 	misused     bool
 }
 
@@ -48,16 +49,16 @@ type alteration struct {
 	name string
 }
 
-func folded(schema, table string) scan.Name {
-	return scan.Name{Schema: strings.ToLower(schema), Table: strings.ToLower(table)}
+func folded(schema, table string) lexer.TableName {
+	return lexer.TableName{Schema: strings.ToLower(schema), Table: strings.ToLower(table)}
 }
 
 // begin prepares for a part.
 func (d *definitions) begin() {
 	if d.altered == nil {
-		d.altered, d.kept = map[scan.Name]alteration{}, map[scan.Name]map[binlog.Position]*scan.Alter{}
+		d.altered, d.kept = map[lexer.TableName]alteration{}, map[lexer.TableName]map[binlog.Position]*scan.Alter{}
 	}
-	d.used, d.misused = map[scan.Name]bool{}, false
+	d.used, d.misused = map[lexer.TableName]bool{}, false
 }
 
 // record remembers the effect of a statement, if it is DDL.
@@ -70,10 +71,10 @@ func (d *definitions) record(tx *scan.Transaction, e scan.Effect) {
 		return
 	}
 	if e.Unknown || len(d.altered) >= maxAltered {
-		e.Tables = []scan.Name{{}}
+		e.Tables = []lexer.TableName{{}}
 	}
 	for _, n := range e.Tables {
-		touches := n == scan.Name{} || e.Touches(n.Schema, n.Table)
+		touches := n == lexer.TableName{} || e.Touches(n.Schema, n.Table)
 		n = folded(n.Schema, n.Table)
 		if known, ok := d.altered[n]; !touches || ok && !tx.Position.After(known.at) {
 			continue
@@ -111,7 +112,7 @@ func (d *definitions) since(e *scan.Event) (s schema.Since) {
 // lastAltered returns the newest DDL that may have changed a table, or the zero value.
 func (d *definitions) lastAltered(t *rows.Table) (last alteration) {
 	n := folded(t.Schema, t.Name)
-	for _, key := range []scan.Name{n, {Schema: n.Schema}, {}} {
+	for _, key := range []lexer.TableName{n, {Schema: n.Schema}, {}} {
 		if a, ok := d.altered[key]; ok && (last.name == "" || a.at.After(last.at)) {
 			last = a
 		}
@@ -137,7 +138,7 @@ func (r *run) hiddenDDL(tx *scan.Transaction) string {
 // define returns the present definition of a table. If there is none, its err says why. After
 // define, all DDL between the range and that definition is recorded.
 func (r *run) define(t *rows.Table) (definition, error) {
-	d, name := &r.defs, scan.Name{Schema: t.Schema, Table: t.Name}
+	d, name := &r.defs, lexer.TableName{Schema: t.Schema, Table: t.Name}
 	known, ok := d.tables[name]
 	switch {
 	case ok:
@@ -166,7 +167,7 @@ func (r *run) define(t *rows.Table) (definition, error) {
 	}
 	d.columns++
 	if d.tables == nil || d.columns > maxDefined {
-		d.tables, d.columns = map[scan.Name]definition{}, 0
+		d.tables, d.columns = map[lexer.TableName]definition{}, 0
 	}
 	d.tables[name] = known
 	return known, nil

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/base/input"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/storage/scan"
@@ -24,11 +25,11 @@ const (
 // hints has what can explain an empty or a short result: misspelled tables, values that fit no column, and
 // foreign keys that change rows without a trace in the binlog.
 type hints struct {
-	seen map[scan.Name]*activity
+	seen map[lexer.TableName]*activity
 	// misfit says which value a column cannot hold. fits means that another table can hold all values.
 	misfit string
 	fits   bool
-	asked  map[scan.Name]definition
+	asked  map[lexer.TableName]definition
 	down   error // why the source is not asked, or nil
 }
 
@@ -49,15 +50,15 @@ func (n *newest) skipped(frame scan.Range) {
 }
 
 // saw notes that the range has a table.
-func (h *hints) saw(name scan.Name) *activity {
+func (h *hints) saw(name lexer.TableName) *activity {
 	if h.seen == nil {
-		h.seen = map[scan.Name]*activity{}
+		h.seen = map[lexer.TableName]*activity{}
 	}
 	a := h.seen[name]
 	if a == nil {
 		a = new(activity)
 		if len(h.seen) < maxSeen {
-			h.seen[scan.Name{Schema: strings.Clone(name.Schema), Table: strings.Clone(name.Table)}] = a
+			h.seen[lexer.TableName{Schema: strings.Clone(name.Schema), Table: strings.Clone(name.Table)}] = a
 		}
 	}
 	return a
@@ -75,19 +76,19 @@ func (a *activity) add(tx *scan.Transaction, e *scan.Event) {
 	}
 }
 
-func fullName(n scan.Name) string { return n.Schema + "." + n.Table }
-
 // explanations returns the notes of the hints, at the end of a search.
 func (r *run) explanations() (list []Note) {
 	h := &r.hints
 	if h.misfit != "" {
 		list = append(list, Note{NoteValue, h.misfit, !h.fits && r.summary.Matches == 0})
 	}
-	seen := slices.SortedFunc(maps.Keys(h.seen), func(a, b scan.Name) int {
+	seen := slices.SortedFunc(maps.Keys(h.seen), func(a, b lexer.TableName) int {
 		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Table, b.Table))
 	})
 	mayCascade := (r.hasKind(scan.Delete) || r.hasKind(scan.Update)) && (r.statement == nil || r.statement.rows) &&
-		slices.ContainsFunc(seen, func(n scan.Name) bool { return cmp.Or(r.last(n, true), r.last(n, false)) != nil })
+		slices.ContainsFunc(seen, func(n lexer.TableName) bool {
+			return cmp.Or(r.last(n, true), r.last(n, false)) != nil
+		})
 	for _, p := range r.tables {
 		names, occurs := p.candidates(seen)
 		if !occurs && r.summary.Next == nil && r.req.Before == nil && len(seen) < maxSeen {
@@ -102,26 +103,26 @@ func (r *run) explanations() (list []Note) {
 
 // candidates returns the tables of the range that match. If none occurs, it returns those that the pattern may
 // mean at the source.
-func (p tablePattern) candidates(seen []scan.Name) (names []scan.Name, occurs bool) {
-	var guesses []scan.Name
+func (p tablePattern) candidates(seen []lexer.TableName) (names []lexer.TableName, occurs bool) {
+	var guesses []lexer.TableName
 	for _, n := range seen {
 		if (Tables{p}).Match(n.Schema, n.Table) {
 			names = append(names, n)
 		} else if p.schema.MatchString(n.Schema) {
-			guesses = append(guesses, scan.Name{Schema: n.Schema, Table: p.literal.Table})
+			guesses = append(guesses, lexer.TableName{Schema: n.Schema, Table: p.literal.Table})
 		}
 	}
 	switch {
 	case names != nil || p.literal.Table == "":
 		return names, names != nil
 	case guesses == nil && p.literal.Schema != "":
-		return []scan.Name{p.literal}, false
+		return []lexer.TableName{p.literal}, false
 	}
 	return slices.Compact(guesses), false
 }
 
 // ask returns the present definition of a table. Unlike define, it does not look for DDL.
-func (r *run) ask(n scan.Name) definition {
+func (r *run) ask(n lexer.TableName) definition {
 	h := &r.hints
 	d, known := h.asked[n]
 	switch {
@@ -136,7 +137,7 @@ func (r *run) ask(n scan.Name) definition {
 	case len(h.asked) == maxAsked:
 		return definition{err: fmt.Errorf("a search looks at only %d tables", maxAsked)}
 	case h.asked == nil:
-		h.asked = map[scan.Name]definition{}
+		h.asked = map[lexer.TableName]definition{}
 	}
 	d.table, d.err = r.Define(r.ctx, n.Schema, n.Table)
 	if !errors.Is(d.err, schema.ErrNotFound) {
@@ -147,8 +148,8 @@ func (r *run) ask(n scan.Name) definition {
 }
 
 // unknownTable returns a note about a pattern that matches nothing in the range, unless the source has the table.
-func (r *run) unknownTable(p tablePattern, guesses, seen []scan.Name) []Note {
-	if slices.ContainsFunc(guesses, func(n scan.Name) bool { return r.ask(n).err == nil }) {
+func (r *run) unknownTable(p tablePattern, guesses, seen []lexer.TableName) []Note {
+	if slices.ContainsFunc(guesses, func(n lexer.TableName) bool { return r.ask(n).err == nil }) {
 		return nil
 	}
 	similar := make([]string, len(seen))
@@ -157,7 +158,7 @@ func (r *run) unknownTable(p tablePattern, guesses, seen []scan.Name) []Note {
 		case strings.HasSuffix(p.text, ".*"):
 			similar[i] = n.Schema + ".*"
 		case strings.Contains(p.text, "."):
-			similar[i] = fullName(n)
+			similar[i] = n.String()
 		default:
 			similar[i] = n.Table
 		}
@@ -171,7 +172,7 @@ func (r *run) unknownTable(p tablePattern, guesses, seen []scan.Name) []Note {
 
 // last returns the newest delete or update of a table in the range, or nil. Few updates change a key, so they
 // count only if nothing matches.
-func (r *run) last(n scan.Name, deletes bool) *newest {
+func (r *run) last(n lexer.TableName, deletes bool) *newest {
 	a := r.hints.seen[n]
 	if a == nil || !deletes && r.summary.Matches > 0 {
 		return nil
@@ -187,7 +188,7 @@ func (r *run) last(n scan.Name, deletes bool) *newest {
 }
 
 // cause describes the change that last returns, or returns "". It reads a skipped frame to name the transaction.
-func (r *run) cause(n scan.Name, deletes bool) string {
+func (r *run) cause(n lexer.TableName, deletes bool) string {
 	c, verb := r.last(n, deletes), "updated"
 	if c == nil {
 		return ""
@@ -197,29 +198,29 @@ func (r *run) cause(n scan.Name, deletes bool) string {
 	}
 	if in := c.unread; in.From.File != "" {
 		if err := r.fill(r.Binlog, r.newPart(in)); err != nil {
-			return fmt.Sprintf("a transaction between %s and %s has %s rows of %s", in.From, in.To, verb, fullName(n))
+			return fmt.Sprintf("a transaction between %s and %s has %s rows of %s", in.From, in.To, verb, n)
 		}
 		c.unread = scan.Range{}
 	}
-	return fmt.Sprintf("%s has %s rows of %s", nameOf(&c.Transaction), verb, fullName(n))
+	return fmt.Sprintf("%s has %s rows of %s", nameOf(&c.Transaction), verb, n)
 }
 
 // cascades returns notes about the foreign keys that may have changed some tables in the range.
-func (r *run) cascades(names []scan.Name) (list []Note) {
+func (r *run) cascades(names []lexer.TableName) (list []Note) {
 	var unknown []Note
 	for _, n := range names {
 		d := r.ask(n)
 		if d.err != nil {
 			if r.summary.Matches == 0 && (r.hints.seen[n] != nil || !errors.Is(d.err, schema.ErrNotFound)) {
 				unknown = []Note{{Code: NoteCascade, Text: fmt.Sprintf("the binlog lacks the rows that foreign keys "+
-					"change, and it is unknown whether %s has any: %v", fullName(n), d.err)}}
+					"change, and it is unknown whether %s has any: %v", n, d.err)}}
 			}
 			continue
 		}
 		for _, k := range d.table.Parents {
 			if cause := r.cascadeCause(k); cause != "" {
 				list = append(list, Note{Code: NoteCascade, Text: fmt.Sprintf("%s. That may cascade to %s through the "+
-					"foreign key %s, and the binlog lacks such changes", cause, fullName(n), k.Name)})
+					"foreign key %s, and the binlog lacks such changes", cause, n, k.Name)})
 			}
 		}
 	}
@@ -228,10 +229,12 @@ func (r *run) cascades(names []scan.Name) (list []Note) {
 
 // cascadeCause describes a change in the range that a foreign key may have passed on, or returns "".
 func (r *run) cascadeCause(k schema.ForeignKey) string {
-	parent := func(k schema.ForeignKey) scan.Name { return scan.Name{Schema: k.ParentSchema, Table: k.ParentTable} }
+	parent := func(k schema.ForeignKey) lexer.TableName {
+		return k.Parent()
+	}
 	acts := func(rule string) bool { return rule != "RESTRICT" && rule != "NO ACTION" }
 	deletes := func(rule string) bool { return rule == "CASCADE" || rule == "" } // "" is hidden from the account
-	var chain []scan.Name
+	var chain []lexer.TableName
 	if deletes(k.OnDelete) && r.hasKind(scan.Delete) ||
 		acts(k.OnDelete) && k.OnDelete != "CASCADE" && r.hasKind(scan.Update) {
 		chain = append(chain, parent(k))

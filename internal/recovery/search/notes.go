@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
@@ -15,7 +16,7 @@ const maxNotes = 100
 // noteKey is equal for the notes of which only one is returned.
 type noteKey struct {
 	code       string
-	about      scan.Name
+	about      lexer.TableName
 	incomplete bool
 }
 
@@ -31,7 +32,7 @@ type pendingNote struct {
 // note keeps a note about the present transaction. A newer transaction replaces it.
 func (p *part) note(key noteKey, tx *scan.Transaction, text func(transaction string) string) {
 	if _, has := p.notes[key]; !has && len(p.notes) >= maxNotes {
-		key.about = scan.Name{}
+		key.about = lexer.TableName{}
 	}
 	p.notes[key] = pendingNote{*tx, text}
 }
@@ -69,7 +70,7 @@ func nameOf(tx *scan.Transaction) string {
 
 // say returns a note, unless one with the same code and subject was returned.
 func (r *run) say(subject string, n Note) error {
-	return r.sayOnce(noteKey{n.Code, scan.Name{Table: subject}, n.Incomplete}, n)
+	return r.sayOnce(noteKey{n.Code, lexer.TableName{Table: subject}, n.Incomplete}, n)
 }
 
 func (r *run) sayOnce(key noteKey, n Note) error {

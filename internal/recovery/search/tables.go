@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
@@ -14,7 +15,7 @@ type Tables []tablePattern
 type tablePattern struct {
 	schema, table *regexp.Regexp
 	text          string
-	literal       scan.Name // has "" for a part with wildcards
+	literal       lexer.TableName // has "" for a part with wildcards
 }
 
 // String returns the pattern as it was written.
@@ -39,7 +40,7 @@ func ParseTables(texts []string) (tables Tables, err error) {
 				return nil, invalid("there are more than %d patterns for tables", maxPatterns)
 			}
 			schema, table := names[len(names)-2], names[len(names)-1]
-			literal := scan.Name{Schema: literalName(schema), Table: literalName(table)}
+			literal := lexer.TableName{Schema: literalName(schema), Table: literalName(table)}
 			tables = append(tables, tablePattern{namePattern(schema), namePattern(table), pattern, literal})
 		}
 	}
@@ -94,5 +95,5 @@ func (t Tables) Match(schema, table string) bool {
 // touchedBy reports whether a statement may change a matching table.
 func (t Tables) touchedBy(e scan.Effect) bool {
 	return len(t) == 0 || e.Unknown ||
-		slices.ContainsFunc(e.Tables, func(n scan.Name) bool { return t.Match(n.Schema, n.Table) })
+		slices.ContainsFunc(e.Tables, func(n lexer.TableName) bool { return t.Match(n.Schema, n.Table) })
 }

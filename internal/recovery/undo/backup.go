@@ -19,7 +19,7 @@ func (j *job) refuse(format string, args ...any) error {
 
 // useBackup returns the way on with a backup. It ends with a copy of the given tables at the source. Without any,
 // it is about the tables whose changes were chosen so far.
-func (j *job) useBackup(tables ...scan.Name) string {
+func (j *job) useBackup(tables ...lexer.TableName) string {
 	if len(tables) == 0 {
 		return useBackups(j.archiveCommand(j.chosenNames()), j.plan.Restore) + j.alsoChildren(j.chosenNames())
 	}
@@ -33,7 +33,7 @@ func (j *job) useBackup(tables ...scan.Name) string {
 }
 
 // alsoChildren returns a sentence about the known child tables that a copy of some tables would lack, or "".
-func (j *job) alsoChildren(tables []scan.Name) string {
+func (j *job) alsoChildren(tables []lexer.TableName) string {
 	var names []string
 	for _, name := range tables {
 		t := j.tables[name]
@@ -41,7 +41,7 @@ func (j *job) alsoChildren(tables []scan.Name) string {
 			continue
 		}
 		for _, l := range t.children {
-			copied := slices.Contains(tables, scan.Name{Schema: l.Schema, Table: l.Table})
+			copied := slices.Contains(tables, l.Child())
 			if !copied && (l.acts(rows.Delete) || l.acts(rows.Update)) && len(names) < maxListed {
 				names = appendNew(names, l.Schema+"."+l.Table)
 			}
@@ -54,14 +54,14 @@ func (j *job) alsoChildren(tables []scan.Name) string {
 		strings.Join(names, ", ") + ", and their child tables"
 }
 
-func (j *job) chosenNames() (names []scan.Name) {
+func (j *job) chosenNames() (names []lexer.TableName) {
 	for _, t := range j.chosen {
-		names = append(names, t.Name)
+		names = append(names, t.TableName)
 	}
 	return names
 }
 
-func schemasOf(tables []scan.Name) (schemas []string) {
+func schemasOf(tables []lexer.TableName) (schemas []string) {
 	for _, t := range tables {
 		if !slices.Contains(schemas, t.Schema) {
 			schemas = append(schemas, t.Schema)
@@ -72,7 +72,7 @@ func schemasOf(tables []scan.Name) (schemas []string) {
 
 // archiveCommand returns the command that restores old copies of some tables from the archive's backups, or "".
 // If the tables are unknown, it restores a whole server.
-func (j *job) archiveCommand(tables []scan.Name) string {
+func (j *job) archiveCommand(tables []lexer.TableName) string {
 	if !j.restorable || j.inversion != nil {
 		return ""
 	}
@@ -105,7 +105,7 @@ func readableName(name string) string {
 
 // copyCommand returns the command that copies the tables of a schema from the spare server into a new schema at
 // the source. A dump into the same schema would remove all later writes.
-func (j *job) copyCommand(schema string, tables []scan.Name) string {
+func (j *job) copyCommand(schema string, tables []lexer.TableName) string {
 	client, dump := "mysql", "mysqldump --set-gtid-purged=OFF --no-tablespaces"
 	if j.mariaDB {
 		client, dump = "mariadb", "mariadb-dump"
@@ -147,12 +147,12 @@ type cascades struct {
 }
 
 // reached returns the chosen tables, and all that some foreign keys and their cascades can reach.
-func (j *job) reached(ctx context.Context, links []*link) []scan.Name {
-	var tables []scan.Name
+func (j *job) reached(ctx context.Context, links []*link) []lexer.TableName {
+	var tables []lexer.TableName
 	for queue := slices.Clone(links); len(queue) > 0 && len(tables) < maxListed; queue = queue[1:] {
 		l := queue[0]
-		parent := scan.Name{Schema: l.ParentSchema, Table: l.ParentTable}
-		for _, name := range []scan.Name{parent, {Schema: l.Schema, Table: l.Table}} {
+		parent := l.Parent()
+		for _, name := range []lexer.TableName{parent, {Schema: l.Schema, Table: l.Table}} {
 			if slices.Contains(tables, name) || !l.acts(rows.Delete) && !l.acts(rows.Update) {
 				continue
 			}
@@ -185,7 +185,7 @@ func (j *job) settleCascades(ctx context.Context, c cascades) error {
 	return nil
 }
 
-func (j *job) refuseCascade(why, first string, tables []scan.Name) error {
+func (j *job) refuseCascade(why, first string, tables []lexer.TableName) error {
 	flags := IgnoreCascades
 	if j.plan.Changed > 0 && !j.req.SkipChanged {
 		flags += " --skip-changed"

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/storage/scan"
@@ -34,7 +35,7 @@ type Cause struct {
 type Reach struct {
 	// Tables has the tables of the causes, and their descendants by the present foreign keys. It is empty if
 	// nothing can have cascaded.
-	Tables []scan.Name
+	Tables []lexer.TableName
 	// Unknown means that later DDL may have removed foreign keys, so that further tables can be affected.
 	Unknown bool
 	// First is where the transaction of the first cause begins.
@@ -100,7 +101,8 @@ func (c *collector) cover(ctx context.Context, s *shape, e *scan.Event, picks []
 	return c.marked(s, false), c.supply.Rows(ctx, cause, func(child *scan.Event) error {
 		child.Position = e.Position // DDL after this place counts as later
 		c.follower.beginCascade(picks)
-		return c.chosenEvent(ctx, c.tableOf(scan.Name{Schema: child.Table.Schema, Table: child.Table.Name}), child)
+		name := lexer.TableName{Schema: child.Table.Schema, Table: child.Table.Name}
+		return c.chosenEvent(ctx, c.tableOf(name), child)
 	})
 }
 
@@ -151,17 +153,17 @@ func (c *collector) noteCause(ctx context.Context, t *table, acts bool) error {
 }
 
 // addDescendants adds a table to a list, and all tables that its cascades can reach.
-func (j *job) addDescendants(ctx context.Context, t *table, list *[]scan.Name) error {
-	if slices.Contains(*list, t.Name) {
+func (j *job) addDescendants(ctx context.Context, t *table, list *[]lexer.TableName) error {
+	if slices.Contains(*list, t.TableName) {
 		return nil
 	}
-	*list = append(*list, t.Name)
+	*list = append(*list, t.TableName)
 	if err := j.define(ctx, t); err != nil {
 		return j.definitionError(t, err)
 	}
 	for _, l := range t.children {
 		if l.acts(rows.Delete) || l.acts(rows.Update) {
-			if err := j.addDescendants(ctx, j.tableOf(scan.Name{Schema: l.Schema, Table: l.Table}), list); err != nil {
+			if err := j.addDescendants(ctx, j.tableOf(l.Child()), list); err != nil {
 				return err
 			}
 		}
@@ -203,9 +205,9 @@ func CascadedIn(err error) string {
 // of those that its cascades can reach. There are none if the source lacks the table. For an empty name, it catches up
 // with the source instead. The set has the transactions of the binlog.
 func (u *Undoer) Describe(
-	ctx context.Context, as Account, name scan.Name,
+	ctx context.Context, as Account, name lexer.TableName,
 ) (all []*schema.Table, executed gtid.Set, err error) {
-	var names []scan.Name
+	var names []lexer.TableName
 	j := u.newJob(Request{Account: as}, func(Line) error { return nil })
 	t := j.tableOf(name)
 	if name.Table != "" {

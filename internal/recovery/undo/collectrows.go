@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"slices"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/storage/scan"
 )
 
 // event handles a rows event.
 func (c *collector) event(ctx context.Context, e *scan.Event) error {
-	name := scan.Name{Schema: e.Table.Schema, Table: e.Table.Name}
+	name := lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}
 	wanted := c.isChosen && c.selection.Changes(e.Table, e.Change)
 	followed := c.follower.begin(c.tables[name], wanted && c.passes)
 	if wanted {
@@ -87,8 +88,8 @@ func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) er
 	if c.define(ctx, t) == nil && first {
 		c.unfit = cmp.Or(c.checkMigration(t), c.checkTable(t))
 		for _, l := range slices.Concat(t.parents, t.children) {
-			c.tableOf(scan.Name{Schema: l.Schema, Table: l.Table})
-			c.tableOf(scan.Name{Schema: l.ParentSchema, Table: l.ParentTable})
+			c.tableOf(l.Child())
+			c.tableOf(l.Parent())
 		}
 	}
 	s, err := c.shapeOf(ctx, t, e)
@@ -108,7 +109,7 @@ func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) er
 		if c.follower != nil && !c.follower.selected {
 			return &Refusal{why + ". It may have changed the same rows later", withoutFollowing}
 		}
-		return &Refusal{why, c.useBackup(t.Name) + needsFullImage}
+		return &Refusal{why, c.useBackup(t.TableName) + needsFullImage}
 	}
 	if err != nil {
 		return c.rowsError(c.txName(), t, err)

@@ -68,7 +68,7 @@ const (
 func (k probeKind) target(s *shape) (table string, columns []string) {
 	switch {
 	case k.link == nil:
-		return s.sql(), s.columnsSQL("", s.unique[k.unique])
+		return s.Quoted(), s.columnsSQL("", s.unique[k.unique])
 	case k.variable == varParent:
 		return k.link.parentSQL(), quoteAll("", k.link.ParentColumns)
 	}
@@ -97,7 +97,7 @@ func (g *group) probe(kind probeKind, m *member, r reference) {
 	}
 	table, columns := kind.target(g.shape)
 	p, found := g.probes[i], pairs(columns, r.literals)
-	if kind.variable != varParent && table == g.shape.sql() && m.kind != rows.Delete { // a row is not in its own way
+	if kind.variable != varParent && table == g.shape.Quoted() && m.kind != rows.Delete { // a row is not in its own way
 		found += " AND NOT (" + pairs(g.shape.columnsSQL("", g.shape.key), m.after.key) + ")"
 	}
 	p.values, p.terms = append(p.values, r.literals), append(p.terms, fmt.Sprintf("IF(%s,%d,0)", found, m.bit))

@@ -90,7 +90,7 @@ func (c *change) reverseKey(l *link, in *rows.Reader) string {
 	if key == nil {
 		key = l.columns
 	}
-	return "UPDATE " + s.sql() + " SET " + strings.Join(list(&in.Before, referred), ", ") +
+	return "UPDATE " + s.Quoted() + " SET " + strings.Join(list(&in.Before, referred), ", ") +
 		" WHERE " + strings.Join(list(&in.After, key), " AND ") + ";"
 }
 

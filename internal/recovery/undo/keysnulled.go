@@ -9,7 +9,6 @@ import (
 
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
-	"kingbus/internal/storage/scan"
 )
 
 // keyChange is what an update has done to rows of a table, by itself or through foreign keys.
@@ -30,7 +29,7 @@ func (j *job) nulledBy(ctx context.Context, parent keyChange, seen map[string]bo
 		if !l.acts(rows.Update) || !slices.ContainsFunc(l.columns, changed) {
 			continue
 		}
-		t := j.tableOf(scan.Name{Schema: l.Schema, Table: l.Table})
+		t := j.tableOf(l.Child())
 		child := keyChange{table: t, old: map[int]string{}, nulled: parent.nulled || l.OnUpdate != "CASCADE"}
 		if j.define(ctx, t) == nil {
 			for n, i := range t.link(l.ForeignKey, l.Columns).columns {
@@ -74,7 +73,8 @@ func (k keyChange) repair() string {
 	for _, i := range slices.Sorted(maps.Keys(k.old)) {
 		where = append(where, "o."+lexer.QuoteName(t.def.Columns[i].Name)+" = "+k.old[i])
 	}
-	return "UPDATE " + t.sql() + " n JOIN " + lexer.QuoteName(schemaBefore(t.Schema)) + "." + lexer.QuoteName(t.Table) +
+	old := lexer.TableName{Schema: schemaBefore(t.Schema), Table: t.Table}.Quoted()
+	return "UPDATE " + t.Quoted() + " n JOIN " + old +
 		" o USING (" + strings.Join(t.columnsSQL("", t.key), ", ") + ") SET " + strings.Join(set, ", ") + " WHERE " +
 		strings.Join(where, " AND ") + ";"
 }

@@ -138,7 +138,7 @@ func (c *copier) event(ctx context.Context, tx *scan.Transaction, name string, e
 		}
 	}
 	if err = cmp.Or(r.Err(), err); err != nil {
-		return c.rowsError(name, &table{Name: scan.Name{Schema: e.Table.Schema, Table: e.Table.Name}}, err)
+		return c.rowsError(name, &table{TableName: lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}}, err)
 	}
 	if len(c.insert) == 0 {
 		return nil

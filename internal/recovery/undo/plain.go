@@ -49,7 +49,7 @@ func (g *group) plainStatements() (statements []string) {
 
 // insertSQL returns an INSERT without its values. It names each column that the rows have and that is not generated.
 func (s *shape) insertSQL() string {
-	return "INSERT INTO " + s.sql() + " (" + strings.Join(s.columnsSQL("", s.stored), ",") + ") VALUES "
+	return "INSERT INTO " + s.Quoted() + " (" + strings.Join(s.columnsSQL("", s.stored), ",") + ") VALUES "
 }
 
 func (c *change) valuesSQL() string { return "(" + strings.Join(c.values, ",") + ")" }
@@ -59,7 +59,7 @@ func (c *change) valuesSQL() string { return "(" + strings.Join(c.values, ",") +
 func (c *change) plainChange(same string) string {
 	s := c.shape
 	if c.kind == rows.Insert {
-		return "DELETE FROM " + s.sql() + c.whereAfter()
+		return "DELETE FROM " + s.Quoted() + c.whereAfter()
 	}
 	written := s.stored
 	if c.byColumn() {
@@ -78,7 +78,7 @@ func (c *change) plainChange(same string) string {
 			list = append(list, name+"="+name)
 		}
 	}
-	return "UPDATE " + s.sql() + " SET " + strings.Join(list, ",") + c.whereAfter()
+	return "UPDATE " + s.Quoted() + " SET " + strings.Join(list, ",") + c.whereAfter()
 }
 
 // whereAfter returns the clauses that find the row as the change has left it.

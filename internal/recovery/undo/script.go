@@ -367,7 +367,7 @@ func (s *script) checkDefinition(t *table) {
 		condition += " AND (SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = " + schema +
 			" AND EVENT_OBJECT_TABLE = " + name + ") = 0"
 	}
-	statements := []string{safe("SET @kingbus_ok = (SELECT COUNT(*) FROM " + t.sql() + " WHERE FALSE FOR UPDATE)")}
+	statements := []string{safe("SET @kingbus_ok = (SELECT COUNT(*) FROM " + t.Quoted() + " WHERE FALSE FOR UPDATE)")}
 	if s.inversion == nil {
 		statements = append(statements, s.migrationGuards(t)...)
 	}
@@ -392,7 +392,7 @@ func (t *total) add(digest uint64, times int64) {
 // measure returns a statement that locks a whole table, and stores its total in two variables.
 func (t *total) measure(name string) string {
 	return safe(fmt.Sprintf("SELECT COUNT(*), IFNULL(SUM(%s),0) INTO @kingbus_%[2]s_rows%[3]d, "+
-		"@kingbus_%[2]s_sum%[3]d FROM %[4]s LIMIT 1 FOR UPDATE", t.shape.digestSQL, name, t.number, t.shape.sql()))
+		"@kingbus_%[2]s_sum%[3]d FROM %[4]s LIMIT 1 FOR UPDATE", t.shape.digestSQL, name, t.number, t.shape.Quoted()))
 }
 
 // added returns the condition that the table's total has grown by this one.

@@ -123,7 +123,7 @@ func (s *script) skipsNone(rounds []round) string {
 // For a long list, a server may scan the whole table, and wait for the locks of other rows. FORCE INDEX prevents
 // that, but on MySQL only if the query reads a column outside of the key. Other lists are as short as in a round.
 func (s *shape) noneHas(unique int, values [][]string) (list []string) {
-	query, size := "COUNT(*) FROM "+s.sql(), roundRows
+	query, size := "COUNT(*) FROM "+s.Quoted(), roundRows
 	other := slices.IndexFunc(s.stored, func(i int) bool { return !slices.Contains(s.key, i) })
 	if s.primary && unique == s.keyAt && other >= 0 {
 		query = "COUNT(" + s.columnsSQL("", s.stored)[other] + " IS NULL) FROM " + s.byKey()

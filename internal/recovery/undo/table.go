@@ -21,7 +21,7 @@ const maxShapes = 4096
 
 // table is a table with changes to undo, or one that a foreign key connects to such a table.
 type table struct {
-	scan.Name
+	lexer.TableName
 	def *schema.Table // nil until a change of the table is found
 	// err says why the definition could not be read.
 	err    error
@@ -47,16 +47,12 @@ type table struct {
 	counted bool
 }
 
-func (t *table) String() string { return t.Schema + "." + t.Table }
-
-func (t *table) sql() string { return lexer.QuoteName(t.Schema) + "." + lexer.QuoteName(t.Table) }
-
 // byKey returns the table for a query that finds rows by their keys. A scan would lock the whole table.
 func (t *table) byKey() string {
 	if t.primary {
-		return t.sql() + " FORCE INDEX (PRIMARY)"
+		return t.Quoted() + " FORCE INDEX (PRIMARY)"
 	}
-	return t.sql()
+	return t.Quoted()
 }
 
 // related reports whether two tables are the same, or have a foreign key between them.
@@ -122,10 +118,10 @@ type shape struct {
 }
 
 // tableOf returns the entry of a table, which may be new.
-func (j *job) tableOf(name scan.Name) *table {
+func (j *job) tableOf(name lexer.TableName) *table {
 	t := j.tables[name]
 	if t == nil {
-		t = &table{Name: name, shapes: map[string]*shape{}, plan: TablePlan{Schema: name.Schema, Name: name.Table}}
+		t = &table{TableName: name, shapes: map[string]*shape{}, plan: TablePlan{Schema: name.Schema, Name: name.Table}}
 		j.tables[name] = t
 	}
 	return t

@@ -26,10 +26,10 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/search"
-	"kingbus/internal/storage/scan"
 )
 
 // Undoer writes scripts. Its methods may be called concurrently.
@@ -101,7 +101,7 @@ func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) er
 func (u *Undoer) newJob(req Request, emit func(Line) error) *job {
 	j := &job{
 		Undoer: u, req: req, emit: emit, reported: time.Now(), seed: maphash.MakeSeed(),
-		tables: map[scan.Name]*table{}, void: map[string]bool{},
+		tables: map[lexer.TableName]*table{}, void: map[string]bool{},
 		plan: Plan{Tables: []TablePlan{}, ChangedRows: []ChangedRow{}, Warnings: []string{}},
 	}
 	j.selection, _ = req.Selection() // Check has returned the error
@@ -187,7 +187,7 @@ type job struct {
 	inversion *inversion // nil except in Invert
 	reach     *Reach     // nil except in Survey
 
-	tables map[scan.Name]*table
+	tables map[lexer.TableName]*table
 	chosen []*table // the tables with changes to undo
 	shapes []*shape
 	spool  *spool

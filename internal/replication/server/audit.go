@@ -146,7 +146,7 @@ func (c *session) subjectOf(st sql.Statement) (verb string, names []string) {
 		}
 		return string(st.Verb), names
 	case *sql.Grant:
-		names = append(slices.Clone(st.Privileges), cmp.Or(st.On.Schema, "*")+"."+cmp.Or(st.On.Name, "*"))
+		names = append(slices.Clone(st.Privileges), cmp.Or(st.On.Schema, "*")+"."+cmp.Or(st.On.Table, "*"))
 		for _, u := range st.Users {
 			account(u)
 		}

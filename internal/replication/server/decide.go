@@ -113,7 +113,7 @@ func (c *session) lacks(st sql.Statement, err error) (own error, lacking bool) {
 		return nil, c.wasForwarded && aboutDiagnostics(st.What)
 	case *sql.Select:
 		if st.From != nil {
-			if c.table(cmp.Or(st.From.Schema, c.db), st.From.Name) != nil {
+			if c.table(cmp.Or(st.From.Schema, c.db), st.From.Table) != nil {
 				return nil, false
 			}
 			return c.sql.Try(st), true

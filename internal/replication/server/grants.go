@@ -14,7 +14,7 @@ const errIllegalGrant = 1144
 
 // granted applies GRANT or REVOKE to an account. p are the privileges that the statement names.
 func granted(a account.Account, st *sql.Grant, p account.Privileges) (account.Account, error) {
-	on := account.TableGrant{Database: strings.Clone(st.On.Schema), Table: strings.Clone(st.On.Name)}
+	on := account.TableGrant{Database: strings.Clone(st.On.Schema), Table: strings.Clone(st.On.Table)}
 	switch global := on.Database == ""; {
 	case global && st.Revoke:
 		a.Privileges &^= p

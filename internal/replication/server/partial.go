@@ -4,11 +4,11 @@ import (
 	"slices"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/server/dump"
 	"kingbus/internal/settings/account"
-	"kingbus/internal/storage/scan"
 )
 
 // An account with table grants lacks ReplicationSlave. This file has its only ways to the binlog.
@@ -27,7 +27,7 @@ func (c *session) limited(tables account.TableGrants) dump.Client {
 	client := c.replica()
 	client.Tables = tableNames(tables)
 	if listed := c.server.cfg.HiddenStatementTables; listed != nil {
-		client.Harmless = func() []scan.Name { return tableNames(listed()) }
+		client.Harmless = func() []lexer.TableName { return tableNames(listed()) }
 	}
 	if users := c.server.cfg.Users; users != nil {
 		var seen *account.Table
@@ -40,9 +40,9 @@ func (c *session) limited(tables account.TableGrants) dump.Client {
 	return client
 }
 
-func tableNames(tables account.TableGrants) (names []scan.Name) {
+func tableNames(tables account.TableGrants) (names []lexer.TableName) {
 	for _, g := range tables {
-		names = append(names, scan.Name{Schema: g.Database, Table: g.Table})
+		names = append(names, lexer.TableName{Schema: g.Database, Table: g.Table})
 	}
 	return names
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
@@ -107,8 +108,8 @@ func tableOf(there bool, cells ...cell) *sql.ResultSet {
 }
 
 // Table implements sql.Env.
-func (c *session) Table(t sql.Table) (*sql.ResultSet, error) {
-	read := c.table(t.Schema, t.Name)
+func (c *session) Table(t lexer.TableName) (*sql.ResultSet, error) {
+	read := c.table(t.Schema, t.Table)
 	if read == nil {
 		return nil, nil
 	}

@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/base/budget"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/storage/scan"
 )
@@ -57,7 +58,7 @@ type Config struct {
 	Grants Grants
 	// Harmless returns the tables whose statements change no other table, as the operator has declared. It may
 	// be nil.
-	Harmless func() []scan.Name
+	Harmless func() []lexer.TableName
 	// ByPosition means that the client resumes at a position, and not by GTID.
 	ByPosition bool
 	Memory     budget.Hold

@@ -16,8 +16,8 @@ import (
 
 	"kingbus/internal/base/budget"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
-	"kingbus/internal/storage/scan"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/need"
 )
@@ -26,7 +26,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const crc = binlog.ChecksumCRC32
 
-var granted = NewGrants([]scan.Name{{Schema: "shop"}, {Schema: "d", Table: "a"}, {Schema: "d", Table: "b"}}, false)
+var granted = NewGrants(
+	[]lexer.TableName{{Schema: "shop"}, {Schema: "d", Table: "a"}, {Schema: "d", Table: "b"}}, false)
 
 // received is an Output that keeps everything.
 type received struct{ bytes.Buffer }
@@ -219,14 +220,14 @@ func TestMemory(t *testing.T) {
 }
 
 func TestGrants(t *testing.T) {
-	names := []scan.Name{{Schema: "Shop"}, {Schema: "app", Table: "Örders"}, {Schema: "a_%", Table: "t"}}
+	names := []lexer.TableName{{Schema: "Shop"}, {Schema: "app", Table: "Örders"}, {Schema: "a_%", Table: "t"}}
 	for name, want := range map[string]string{ // with case, and without
 		"Shop.x": "true true", "shop.x": "false true", "Shop2.x": "false false", "app.Örders": "true true",
 		"APP.örders": "false true", "app.users": "false false", "app._Örders_gho": "true true",
 		"app._Örders_new": "true true", "app.__Örders_new": "false false", "app._Örders_ghc": "false false",
 		"a_%.t": "true true", "abc.t": "false false", ".": "false false",
 	} {
-		var n scan.Name
+		var n lexer.TableName
 		n.Schema, n.Table, _ = strings.Cut(name, ".")
 		if got := fmt.Sprint(NewGrants(names, false).Rows(n), NewGrants(names, true).Rows(n)); got != want {
 			t.Errorf("%s: got %s, want %s", name, got, want)
@@ -255,7 +256,7 @@ func FuzzFilter(f *testing.F) {
 			case kind == binlog.TypeTableMap:
 				table, err := rows.ParseTable(ev, crc, false)
 				mapped[rows.TableID(ev)] = err != nil ||
-					granted.Rows(scan.Name{Schema: table.Schema, Table: table.Name})
+					granted.Rows(lexer.TableName{Schema: table.Schema, Table: table.Name})
 			case rows.ChangeOf(kind) != "" && !mapped[rows.TableID(ev)], kind == binlog.TypeRowsQuery,
 				kind == binlog.TypeUserVar, kind == binlog.TypeTransactionPayload:
 				t.Fatalf("the client gets %x", ev)

@@ -3,6 +3,7 @@ package tablefilter
 import (
 	"strings"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
@@ -18,7 +19,7 @@ type Grants struct {
 //
 // A grant on a table includes the copies that gh-ost, pt-online-schema-change and `restore table` fill, and
 // then give its name.
-func NewGrants(tables []scan.Name, ignoreCase bool) Grants {
+func NewGrants(tables []lexer.TableName, ignoreCase bool) Grants {
 	g := Grants{databases: map[string]map[string]bool{}, ignoreCase: ignoreCase}
 	for _, n := range tables {
 		database, table := g.fold(n.Schema), g.fold(n.Table)
@@ -34,7 +35,7 @@ func NewGrants(tables []scan.Name, ignoreCase bool) Grants {
 
 // GrantsAt returns the grants at a source with a value of lower_case_table_names. If the value is "", the filter
 // returns ErrCase at the first event that depends on it.
-func GrantsAt(tables []scan.Name, lowerCaseTableNames string) Grants {
+func GrantsAt(tables []lexer.TableName, lowerCaseTableNames string) Grants {
 	if lowerCaseTableNames != "" {
 		return NewGrants(tables, lowerCaseTableNames != "0")
 	}
@@ -54,7 +55,7 @@ func (g Grants) fold(name string) string {
 func (g Grants) Definitions(database string) bool { return g.databases[g.fold(database)] != nil }
 
 // Rows reports whether the account gets the rows of a table.
-func (g Grants) Rows(n scan.Name) bool {
+func (g Grants) Rows(n lexer.TableName) bool {
 	tables := g.databases[g.fold(n.Schema)]
 	return tables[""] || tables[g.fold(n.Table)]
 }

@@ -3,11 +3,13 @@ package tablefilter
 import (
 	"testing"
 
-	"kingbus/internal/storage/scan"
+	"kingbus/internal/mysql/lexer"
 )
 
-func harmless() []scan.Name {
-	return []scan.Name{{Schema: "percona", Table: "checksums"}, {Schema: "d", Table: "beat"}, {Schema: "d", Table: "a"}}
+func harmless() []lexer.TableName {
+	return []lexer.TableName{
+		{Schema: "percona", Table: "checksums"}, {Schema: "d", Table: "beat"}, {Schema: "d", Table: "a"},
+	}
 }
 
 func TestHiddenStatements(t *testing.T) {
@@ -42,7 +44,7 @@ func TestHiddenStatements(t *testing.T) {
 
 // TestUnknownCase: without lower_case_table_names, the filter decides only what does not depend on it.
 func TestUnknownCase(t *testing.T) {
-	cfg := Config{Grants: GrantsAt([]scan.Name{{Schema: "d", Table: "a"}}, ""), Harmless: harmless}
+	cfg := Config{Grants: GrantsAt([]lexer.TableName{{Schema: "d", Table: "a"}}, ""), Harmless: harmless}
 	for text, depends := range map[string]bool{
 		"TRUNCATE A": true, "DROP DATABASE D": true, "RENAME TABLE h TO A": true, "DELETE FROM BEAT": true,
 		"TRUNCATE a": false, "TRUNCATE H": false, "DROP TABLE A": false, "DELETE FROM A": false,

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
-	"kingbus/internal/storage/scan"
 )
 
 const (
@@ -58,7 +58,7 @@ func (f *Filter) tableMap(h *binlog.Header, head []byte) error {
 	schema := r.Bytes(r.Uint(1))
 	r.Bytes(1)
 	table := r.Bytes(r.Uint(1))
-	name := scan.Name{Schema: string(schema), Table: string(table)}
+	name := lexer.TableName{Schema: string(schema), Table: string(table)}
 	s, granted := &f.rows, f.cfg.Grants.Rows(name)
 	switch folded := f.cfg.Grants.folded; {
 	case r.Bad:

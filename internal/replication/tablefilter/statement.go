@@ -68,11 +68,11 @@ func (f *Filter) statement(h *binlog.Header, ev []byte, q *binlog.Query) (pass b
 // verdict is what the account gets of a statement.
 type verdict struct {
 	hidden bool
-	names  []scan.Name   // the tables that it names; their databases are not masked
-	logins []lexer.Token // strings that are left out
+	names  []lexer.TableName // the tables that it names; their databases are not masked
+	logins []lexer.Token     // strings that are left out
 }
 
-func (g Grants) judge(s *scan.Statement, harmless func() []scan.Name) (verdict, error) {
+func (g Grants) judge(s *scan.Statement, harmless func() []lexer.TableName) (verdict, error) {
 	e, c := s.Effect(), s.Contents()
 	visible := false
 	switch {
@@ -89,7 +89,7 @@ func (g Grants) judge(s *scan.Statement, harmless func() []scan.Name) (verdict, 
 	case e.Kind == scan.Truncate:
 		visible = slices.ContainsFunc(e.Tables, g.Rows)
 	case e.Object == scan.TableObject:
-		visible = slices.ContainsFunc(e.Tables, func(n scan.Name) bool { return g.Definitions(n.Schema) })
+		visible = slices.ContainsFunc(e.Tables, func(n lexer.TableName) bool { return g.Definitions(n.Schema) })
 	case e.Object == scan.DatabaseObject:
 		visible = g.Definitions(e.Database)
 	default:
@@ -100,13 +100,13 @@ func (g Grants) judge(s *scan.Statement, harmless func() []scan.Name) (verdict, 
 
 // changesOnlyHidden reports whether a change in statement format is known to write only a hidden table. Servers
 // allow no triggers in the database mysql.
-func (g Grants) changesOnlyHidden(s *scan.Statement, harmless func() []scan.Name) bool {
+func (g Grants) changesOnlyHidden(s *scan.Statement, harmless func() []lexer.TableName) bool {
 	target, ok := s.SoleTarget()
 	if !ok || g.Rows(target) {
 		return false
 	}
 	return g.fold(target.Schema) == "mysql" ||
-		harmless != nil && slices.ContainsFunc(harmless(), func(n scan.Name) bool {
+		harmless != nil && slices.ContainsFunc(harmless(), func(n lexer.TableName) bool {
 			return g.fold(n.Schema) == g.fold(target.Schema) && g.fold(n.Table) == g.fold(target.Table)
 		})
 }
@@ -115,7 +115,7 @@ func (g Grants) changesOnlyHidden(s *scan.Statement, harmless func() []scan.Name
 func (f *Filter) show(h binlog.Header, ev []byte, q *binlog.Query, v verdict) (pass bool, err error) {
 	hidden := func(database []byte) bool {
 		return len(database) > 0 && !f.cfg.Grants.Definitions(string(database)) &&
-			!slices.ContainsFunc(v.names, func(n scan.Name) bool { return n.Schema == string(database) })
+			!slices.ContainsFunc(v.names, func(n lexer.TableName) bool { return n.Schema == string(database) })
 	}
 	if hidden(q.Schema) {
 		h.Flags |= binlog.FlagSuppressUse

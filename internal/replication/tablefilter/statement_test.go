@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/storage/scan"
 	"kingbus/test/kit/binlogtest"
@@ -84,7 +85,7 @@ func TestStatements(t *testing.T) {
 			}
 		}
 	}
-	onlyShop := Config{Grants: NewGrants([]scan.Name{{Schema: "shop"}}, false), ByPosition: true}
+	onlyShop := Config{Grants: NewGrants([]lexer.TableName{{Schema: "shop"}}, false), ByPosition: true}
 	for text, want := range map[string]string{ // the default database is hidden, unless a name depends on it
 		"BEGIN": "_:", "DROP TABLE shop.t": "_:", "DROP TABLE shop.t, u": "", "CREATE TABLE shop.t (LIKE u)": "",
 	} {
@@ -122,7 +123,7 @@ func TestGolden(t *testing.T) {
 }
 
 // rowsOf returns the content of the rows events, and the databases that the events name.
-func rowsOf(data []byte, c binlog.Checksum) (content []byte, databases []scan.Name) {
+func rowsOf(data []byte, c binlog.Checksum) (content []byte, databases []lexer.TableName) {
 	for _, ev := range split(data) {
 		switch kind := binlog.EventType(ev[4]); {
 		case kind == binlog.TypeTransactionPayload:
@@ -135,12 +136,12 @@ func rowsOf(data []byte, c binlog.Checksum) (content []byte, databases []scan.Na
 			r.Close()
 			return rowsOf(unpacked, binlog.ChecksumNone)
 		case kind == binlog.TypeTableMap:
-			databases = append(databases, scan.Name{Schema: string(ev[rowsHead+1:][:ev[rowsHead]])})
+			databases = append(databases, lexer.TableName{Schema: string(ev[rowsHead+1:][:ev[rowsHead]])})
 		case rows.ChangeOf(kind) != "":
 			content = append(content, ev[binlog.HeaderSize:len(ev)-c.Size()]...)
 		}
 		if q, err := binlog.ParseStatement(ev, c); err == nil && strings.Trim(string(q.Schema), "_") != "" {
-			databases = append(databases, scan.Name{Schema: string(q.Schema)})
+			databases = append(databases, lexer.TableName{Schema: string(q.Schema)})
 		}
 	}
 	return content, databases

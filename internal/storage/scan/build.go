@@ -1,10 +1,12 @@
 package scan
 
+import "kingbus/internal/mysql/lexer"
+
 // Build describes a statement that may create or rebuild the indexes of tables.
 type Build struct {
-	Tables []Name
+	Tables []lexer.TableName
 	// Like has the table whose definition it copies.
-	Like []Name
+	Like []lexer.TableName
 	// Fulltext means that it defines a FULLTEXT index, or is too long to tell.
 	Fulltext bool
 }
@@ -33,7 +35,7 @@ func (s *Statement) Build() (b Build) {
 		p.table()
 		p.AcceptOp("(")
 		if p.Accept("LIKE") {
-			b.Like = []Name{p.table()}
+			b.Like = []lexer.TableName{p.table()}
 		}
 	case p.IsWord(0, "TRUNCATE", "ALTER"), p.Accept("CREATE", "DROP") && p.has("INDEX"):
 		b.Tables, b.Fulltext = e.Tables, s.Cut || p.has("FULLTEXT")

@@ -7,7 +7,7 @@ type Contents struct {
 	// Query means that CREATE TABLE also inserts the result of a query. Servers log that only in statement format.
 	Query bool
 	// Like has the table whose definition CREATE TABLE copies.
-	Like []Name
+	Like []lexer.TableName
 	// Logins has the strings with which engines such as FEDERATED log in to other servers.
 	Logins []lexer.Token
 	// Unknown means that the end of the statement was not read.
@@ -37,7 +37,7 @@ func (s *Statement) Contents() (c Contents) {
 		p.AcceptOp("(")
 	}
 	if p.Accept("LIKE") {
-		c.Like = []Name{p.table()}
+		c.Like = []lexer.TableName{p.table()}
 	}
 	for depth, partitions := 0, false; p.more(); {
 		switch {

@@ -25,9 +25,6 @@ const (
 // ChangesRows reports whether the kind is Insert, Update or Delete.
 func (k Kind) ChangesRows() bool { return k == Insert || k == Update || k == Delete }
 
-// Name is the name of a table. If Table is "", it means all tables of the schema.
-type Name struct{ Schema, Table string }
-
 // Object is the kind of object that DDL defines.
 type Object string
 
@@ -39,7 +36,7 @@ const (
 )
 
 // Move means that a table gets the rows that another one had before the statement.
-type Move struct{ From, To Name }
+type Move struct{ From, To lexer.TableName }
 
 // Effect is what a statement changes.
 type Effect struct {
@@ -52,7 +49,7 @@ type Effect struct {
 	Moves []Move
 	// Tables has the tables that the statement names as its targets. For a join, it has all that take
 	// part. Triggers, views and stored functions can make a statement change rows of further tables.
-	Tables []Name
+	Tables []lexer.TableName
 	// Removes means that the statement can remove rows although it is no DELETE: TRUNCATE, and the
 	// DDL that drops or replaces tables or partitions.
 	Removes bool
@@ -71,7 +68,7 @@ type Effect struct {
 // Touches reports whether the statement may change a table that exists. It ignores the case of names,
 // as servers with lower_case_table_names do.
 func (e Effect) Touches(schema, table string) bool {
-	return e.Unknown || !e.ifMissing && slices.ContainsFunc(e.Tables, func(n Name) bool {
+	return e.Unknown || !e.ifMissing && slices.ContainsFunc(e.Tables, func(n lexer.TableName) bool {
 		return strings.EqualFold(n.Schema, schema) && (n.Table == "" || strings.EqualFold(n.Table, table))
 	})
 }
@@ -191,11 +188,11 @@ func (p *parser) name() string {
 }
 
 // table reads the name of a target.
-func (p *parser) table() Name {
+func (p *parser) table() lexer.TableName {
 	p.Accept("IF EXISTS", "IF NOT EXISTS")
-	n := Name{p.schema, p.name()}
+	n := lexer.TableName{Schema: p.schema, Table: p.name()}
 	if p.AcceptOp(".") {
-		n = Name{n.Table, p.name()}
+		n = lexer.TableName{Schema: n.Table, Table: p.name()}
 	}
 	if n.Table != "" {
 		p.Tables = append(p.Tables, n)
@@ -276,7 +273,7 @@ func (p *parser) definition(verb string) {
 		}
 		if verb == "DROP" || replaces {
 			p.Removes, p.Drops = true, true
-			p.Tables = append(p.Tables, Name{Schema: p.Database})
+			p.Tables = append(p.Tables, lexer.TableName{Schema: p.Database})
 		}
 	case "USER", "ROLE":
 		p.Kind = Other
@@ -305,7 +302,7 @@ func objectOf(keyword string, modifiers int) Object {
 }
 
 // renamed records that a table gets another name. The statement may have renamed that table before.
-func (p *parser) renamed(from, to Name) {
+func (p *parser) renamed(from, to lexer.TableName) {
 	if i := slices.IndexFunc(p.Moves, func(m Move) bool { return m.To == from }); i >= 0 {
 		p.Moves[i].To = to
 		return
@@ -314,7 +311,7 @@ func (p *parser) renamed(from, to Name) {
 }
 
 // furtherTables reads the targets of ALTER, DROP or RENAME after the first one.
-func (p *parser) furtherTables(verb string, table Name) {
+func (p *parser) furtherTables(verb string, table lexer.TableName) {
 	for p.more() {
 		switch {
 		case verb != "ALTER" && p.AcceptOp(","):

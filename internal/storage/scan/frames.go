@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/archive/tablelist"
 	"kingbus/internal/storage/catalogue"
 )
@@ -25,10 +26,10 @@ type Frame struct {
 }
 
 // Tables returns the tables that have rows events in the frame.
-func (f *Frame) Tables() iter.Seq2[Name, tablelist.Changes] {
-	return func(yield func(Name, tablelist.Changes) bool) {
+func (f *Frame) Tables() iter.Seq2[lexer.TableName, tablelist.Changes] {
+	return func(yield func(lexer.TableName, tablelist.Changes) bool) {
 		for i, changes := range f.List.Changes {
-			if changes != 0 && !yield(Name{f.names[i][0], f.names[i][1]}, changes) {
+			if changes != 0 && !yield(lexer.TableName{Schema: f.names[i][0], Table: f.names[i][1]}, changes) {
 				return
 			}
 		}

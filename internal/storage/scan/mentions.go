@@ -9,7 +9,7 @@ import (
 
 // Mentions returns each name in DDL that may be that of a table, such as the parent of a foreign key. It also
 // returns columns and keywords, because it does not parse the statement. ok is false if names may be missing.
-func (s *Statement) Mentions() (names []Name, ok bool) {
+func (s *Statement) Mentions() (names []lexer.TableName, ok bool) {
 	if s.Cut || !utf8.ValidString(s.Text) {
 		return nil, false
 	}
@@ -25,13 +25,13 @@ func (s *Statement) Mentions() (names []Name, ok bool) {
 			continue
 		}
 		if i > 1 && tokens[i-1].Kind == lexer.Op && tokens[i-1].Text == "." {
-			names = append(names, Name{tokens[i-2].Text, t.Text})
+			names = append(names, lexer.TableName{Schema: tokens[i-2].Text, Table: t.Text})
 			if tokens[i-2].Kind == lexer.Quoted { // another word may be a keyword, as in REFERENCES .t
 				continue
 			}
 		}
 		for _, schema := range schemas {
-			names = append(names, Name{schema, t.Text})
+			names = append(names, lexer.TableName{Schema: schema, Table: t.Text})
 		}
 	}
 	return names, true

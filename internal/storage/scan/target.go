@@ -9,9 +9,9 @@ import (
 
 // SoleTarget returns the table of an INSERT, REPLACE, UPDATE or DELETE that has one target, and calls only known
 // built-in functions. Such a statement changes other tables only through triggers, views and foreign keys.
-func (s *Statement) SoleTarget() (target Name, ok bool) {
+func (s *Statement) SoleTarget() (target lexer.TableName, ok bool) {
 	p := s.parser(lexer.MaxTokens)
-	table := func() Name {
+	table := func() lexer.TableName {
 		for p.IsWord(0, "LOW_PRIORITY", "DELAYED", "HIGH_PRIORITY", "IGNORE", "INTO") {
 			p.Next()
 		}

@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/node"
 	"kingbus/internal/recovery/backup"
@@ -125,7 +126,7 @@ func (w *ways) onSource(ctx context.Context, f func(mysqlctl.Conn) error) error 
 	return mysqlctl.Patiently(nil).On(ctx, server, f)
 }
 
-func requested(database string) scan.Name { return scan.Name{Schema: database, Table: "t"} }
+func requested(database string) lexer.TableName { return lexer.TableName{Schema: database, Table: "t"} }
 
 // setUp creates the databases, and the backup.
 func (w *ways) setUp(n int) {
@@ -152,7 +153,8 @@ func (w *ways) setUp(n int) {
 	w.selections, w.logged = map[string]*table.Selection{}, map[string]gtid.Set{}
 	w.must(w.onSource(w.Context(), func(conn mysqlctl.Conn) (err error) {
 		for _, c := range w.cases {
-			if w.selections[c.name], err = table.Select(w.Context(), conn, []scan.Name{requested(c.name)}); err != nil {
+			only := []lexer.TableName{requested(c.name)}
+			if w.selections[c.name], err = table.Select(w.Context(), conn, only); err != nil {
 				return err
 			}
 		}
@@ -286,7 +288,7 @@ func (w *ways) open() *backup.Archive {
 func (w *ways) compareWays(long bool) {
 	from, fellBack := w.open(), ""
 	r := backup.Request{
-		Moment: w.moment, Dir: w.work, Mysqld: w.mysqld, Only: []scan.Name{requested("rv")},
+		Moment: w.moment, Dir: w.work, Mysqld: w.mysqld, Only: []lexer.TableName{requested("rv")},
 		Progress: func(string, string, uint64, uint64) {}, FallsBack: func(why string) { fellBack = why },
 	}
 	for _, h := range w.histories {

@@ -116,7 +116,7 @@ func (s *site) raisesNoAlarm(t *testing.T) {
 			for _, table := range o.With(rows.Unverified) {
 				unverified[table.Table]++
 				if table.Unverified == 0 {
-					t.Errorf("%s is unverified: %s", table.Name, table.Reason)
+					t.Errorf("%s is unverified: %s", table.TableName, table.Reason)
 				}
 			}
 		}
@@ -153,7 +153,7 @@ func (s *site) findsPlanted(t *testing.T) {
 		slices.Sort(want[table.Table])
 		if !slices.Equal(got, want[table.Table]) || int(table.Different) != len(got) {
 			t.Errorf("%s has %d differences (%s): %q, want %q",
-				table.Name, table.Different, table.Reason, got, want[table.Table])
+				table.TableName, table.Different, table.Reason, got, want[table.Table])
 		}
 		found += len(got)
 	}

@@ -27,7 +27,6 @@ import (
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/search"
-	"kingbus/internal/storage/scan"
 )
 
 // tableRestore is one run of `kingbus restore table`.
@@ -259,7 +258,7 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 	printWarnings(t.out.Steps(), old.Warnings, old.Doubts)
 	t.result.Plan, t.wanted.Donor = old.Plan, old.Plan.OtherDonor(t.source)
 	t.result.Plan.Warnings = slices.Concat(old.Plan.Warnings, old.Warnings)
-	replayed := slices.DeleteFunc(old.Doubts.About(scan.Name(t.wanted.From)), func(d restore.Doubt) bool {
+	replayed := slices.DeleteFunc(old.Doubts.About(t.wanted.From), func(d restore.Doubt) bool {
 		return d.Kind == "zone" // the source builds its own indexes
 	})
 	t.result.Doubts = slices.Concat(old.Plan.Doubts, replayed)

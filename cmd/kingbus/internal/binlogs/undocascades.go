@@ -14,11 +14,11 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/undo"
 	"kingbus/internal/recovery/undo/cascade"
-	"kingbus/internal/storage/scan"
 )
 
 const restoreCascadesHelp = `Before MySQL 9.6, and with MariaDB, the binlog lacks the child rows that a foreign key has
@@ -109,7 +109,7 @@ func (u *cascadeUndo) withBackup(req undo.Request, shown *cli.Progress) cascade.
 		return u.backups.open(ctx, o.cmd)
 	}
 	if node, is := u.binlogReader.(nodeReader); is { // so the command needs no account at the source
-		with.Source.Node = func(ctx context.Context, name scan.Name) ([]*schema.Table, gtid.Set, error) {
+		with.Source.Node = func(ctx context.Context, name lexer.TableName) ([]*schema.Table, gtid.Set, error) {
 			return node.describe(ctx, api.DescribeTable{Schema: name.Schema, Table: name.Table, Account: req.Account})
 		}
 	}

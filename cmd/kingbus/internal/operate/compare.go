@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/search"
 )
 
@@ -142,14 +143,14 @@ func (r *comparing) setUp() error {
 		return nil
 	}
 	r.cfg.Named = len(only) > 0
-	r.cfg.Select = func(all []compare.Name) ([]compare.Name, error) {
+	r.cfg.Select = func(all []lexer.TableName) ([]lexer.TableName, error) {
 		for i := range only {
-			if !slices.ContainsFunc(all, func(n compare.Name) bool { return only[i:i+1].Match(n.Schema, n.Table) }) {
+			if !slices.ContainsFunc(all, func(n lexer.TableName) bool { return only[i:i+1].Match(n.Schema, n.Table) }) {
 				return nil, cli.UsageError("--table %q matches no table that %s can see. Views and the server's own "+
 					"schemas are not compared", only[i], r.login.User)
 			}
 		}
-		all = slices.DeleteFunc(all, func(n compare.Name) bool {
+		all = slices.DeleteFunc(all, func(n lexer.TableName) bool {
 			return !only.Match(n.Schema, n.Table) || len(except) > 0 && except.Match(n.Schema, n.Table)
 		})
 		if len(all) == 0 {

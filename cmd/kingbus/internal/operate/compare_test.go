@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/failover/compare"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/mysql/lexer"
 )
 
 // recordAt gives a difference to a node that knows db1 and r1 by the UUIDs a and b. The replica has shown a UUID.
@@ -31,7 +32,7 @@ func recordAt(t *testing.T, status int, shown string, listing error) Compared {
 	return r.record(t.Context(), compare.Result{
 		Verdict: compare.Different, Source: compare.Server{UUID: "a"}, Replica: compare.Server{UUID: shown},
 		Tables: []compare.Table{
-			{Name: compare.Name{Schema: "d", Table: "t"}, Verdict: compare.Different, Different: 2},
+			{TableName: lexer.TableName{Schema: "d", Table: "t"}, Verdict: compare.Different, Different: 2},
 		},
 	}, mysqlctl.Server{Name: "db1", UUID: "a"}, mysqlctl.Server{Name: "r1", UUID: "b"}, nil, listing)
 }

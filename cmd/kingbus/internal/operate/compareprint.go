@@ -30,7 +30,7 @@ func comparedText(c Compared, values bool) string {
 			if listed > maxListedTables {
 				continue
 			}
-			add("%-10s  %s: %s", verdict, t.Name, tableText(t))
+			add("%-10s  %s: %s", verdict, compare.ShortName(t.TableName), tableText(t))
 			for _, row := range t.First {
 				add("%-10s    %s: %s", "", row.Key, c.rowText(row, values))
 			}
@@ -38,7 +38,7 @@ func comparedText(c Compared, values bool) string {
 		more(listed)
 	}
 	for _, t := range c.Skipped[:min(len(c.Skipped), maxListedTables)] {
-		add("%-10s  %s: %s", "skipped", t.Name, t.Reason)
+		add("%-10s  %s: %s", "skipped", compare.ShortName(t.TableName), t.Reason)
 	}
 	more(len(c.Skipped))
 	if len(lines) > 0 {

@@ -62,7 +62,7 @@ type Event struct {
 	RolledBack bool `json:"rolled_back,omitempty"`
 
 	// Name is Table in its two parts.
-	Name scan.Name `json:"-"`
+	Name lexer.TableName `json:"-"`
 }
 
 // Row has the values before and after a change, one for each column.
@@ -169,7 +169,7 @@ func info(e *scan.Event) string {
 
 // addRows adds the table, the columns and the rows to a rows event.
 func (d *describer) addRows(out *Event, e *scan.Event) {
-	out.Name = scan.Name{Schema: e.Table.Schema, Table: e.Table.Name}
+	out.Name = lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}
 	out.Table, out.RolledBack = e.Table.Schema+"."+e.Table.Name, e.Undone
 	if out.Partial = d.room.spent(); out.Partial {
 		return

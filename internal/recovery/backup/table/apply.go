@@ -98,7 +98,7 @@ func (p *Plan) restore(tables []*Table, old, now *session, progress Progress) er
 	}
 	var renames []string
 	for _, t := range tables {
-		renames = append(renames, t.temporary.quoted()+" TO "+t.to.quoted())
+		renames = append(renames, t.temporary.Quoted()+" TO "+t.to.Quoted())
 		if err := p.copyRows(t, old, now, progress); err != nil {
 			return fmt.Errorf("%s: %w", t.to, err)
 		}

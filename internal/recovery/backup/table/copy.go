@@ -40,15 +40,15 @@ func (c *checksum) add(h hash.Hash, columns []column, row [][]byte) {
 }
 
 // versions returns a table reference that includes the history of a system-versioned table.
-func (t *Table) versions(n Name) string {
+func (t *Table) versions(n lexer.TableName) string {
 	if t.definition.Versioned {
-		return n.quoted() + " FOR SYSTEM_TIME ALL"
+		return n.Quoted() + " FOR SYSTEM_TIME ALL"
 	}
-	return n.quoted()
+	return n.Quoted()
 }
 
 // scan passes each row of the table or of its copy to f.
-func (t *Table) scan(s *session, n Name, f func(row [][]byte) error) (sum checksum) {
+func (t *Table) scan(s *session, n lexer.TableName, f func(row [][]byte) error) (sum checksum) {
 	if len(t.columns) == 0 {
 		return sum
 	}
@@ -96,7 +96,7 @@ func (t *Table) insert(old, now *session, progress Progress) checksum {
 			names = append(names, c.name)
 		}
 	}
-	head := "INSERT INTO " + t.temporary.quoted() + " (" + strings.Join(names, ", ") + ") VALUES "
+	head := "INSERT INTO " + t.temporary.Quoted() + " (" + strings.Join(names, ", ") + ") VALUES "
 	limit, _ := strconv.Atoi(now.row("SELECT @@max_allowed_packet AS n")["n"]) // it is empty after an error
 	limit -= len(head) + 2
 	var batch, values []byte
@@ -140,7 +140,7 @@ func (p *Plan) copyRows(t *Table, old, now *session, progress Progress) error {
 		case !now.c.MariaDB():
 			if filled { // ALTER TABLE would change a TIMESTAMP in the hour that occurs twice
 				now.setZone(p.zone)
-				now.exec("DROP TABLE " + t.temporary.quoted())
+				now.exec("DROP TABLE " + t.temporary.Quoted())
 				t.define(now, t.create)
 			}
 			now.setZone(zone)
@@ -200,7 +200,7 @@ func (p *Plan) checkJSON(t *Table, old *session) {
 		// JSON_SEARCH finds only strings, so it finds more in the document that was parsed from the text.
 		sql := fmt.Sprintf("SELECT 1 FROM %s WHERE NOT JSON_LENGTH(JSON_SEARCH(%[2]s, 'all', '%%')) <=> "+
 			"JSON_LENGTH(JSON_SEARCH(CAST(%[2]s AS CHAR), 'all', '%%')) LIMIT 1",
-			t.from.quoted(), lexer.QuoteName(c.Name))
+			t.from.Quoted(), lexer.QuoteName(c.Name))
 		if old.row(sql) != nil {
 			p.doubt("json", "dates, times or binary values in the JSON column %s of %s are now strings with the "+
 				"same text", c.Name, t.to)

@@ -19,7 +19,7 @@ import (
 // object is a table or a program.
 type object struct {
 	kind string // as in SHOW CREATE. A view is also a TABLE
-	Name
+	lexer.TableName
 }
 
 // programViews has the views of information_schema that list programs, with their columns.
@@ -40,11 +40,12 @@ func (c catalogue) has(o object) bool {
 	if c.databases[o.Schema] == nil {
 		all := map[object]bool{}
 		for name := range c.tables(o.Schema) {
-			all[object{"TABLE", Name{o.Schema, name}}] = true
+			all[object{"TABLE", lexer.TableName{Schema: o.Schema, Table: name}}] = true
 		}
 		for _, v := range programViews {
 			for _, row := range c.about(v.view, v.schema, o.Schema, "") {
-				all[object{cmp.Or(v.kind, row["ROUTINE_TYPE"]), Name{o.Schema, row[v.name]}}] = true
+				n := lexer.TableName{Schema: o.Schema, Table: row[v.name]}
+				all[object{cmp.Or(v.kind, row["ROUTINE_TYPE"]), n}] = true
 			}
 		}
 		c.databases[o.Schema] = all
@@ -53,27 +54,29 @@ func (c catalogue) has(o object) bool {
 }
 
 // namesIn returns all that may be the name of a table or a routine in a program of a database.
-func namesIn(body, database string, ignoreCase bool) map[Name]bool {
-	names := map[Name]bool{}
+func namesIn(body, database string, ignoreCase bool) map[lexer.TableName]bool {
+	names := map[lexer.TableName]bool{}
 	tokens := lexer.Dialect{}.Tokens(body, len(body))
 	for i, t := range tokens {
 		if t.Kind != lexer.Word && t.Kind != lexer.Quoted && (t.Kind != lexer.String || body[t.Start] != '"') {
 			continue
 		}
-		n := Name{database, t.Text}
+		n := lexer.TableName{Schema: database, Table: t.Text}
 		if i > 1 && tokens[i-1].Kind == lexer.Op && tokens[i-1].Text == "." {
 			n.Schema = tokens[i-2].Text
 		}
 		names[n] = true
 		if ignoreCase {
-			names[Name{strings.ToLower(n.Schema), strings.ToLower(n.Table)}] = true
+			names[lexer.TableName{Schema: strings.ToLower(n.Schema), Table: strings.ToLower(n.Table)}] = true
 		}
 	}
 	return names
 }
 
-func sorted(names map[Name]bool) []Name {
-	return slices.SortedFunc(maps.Keys(names), func(a, b Name) int { return cmp.Compare(a.String(), b.String()) })
+func sorted(names map[lexer.TableName]bool) []lexer.TableName {
+	return slices.SortedFunc(maps.Keys(names), func(a, b lexer.TableName) int {
+		return cmp.Compare(a.String(), b.String())
+	})
 }
 
 // review compares the surroundings of the restored objects with those of the moment.
@@ -82,7 +85,7 @@ type review struct {
 	old, now catalogue
 	// existed has the databases of the restored server. created has the new tables, views and routines.
 	existed map[string]bool
-	created map[Name]bool
+	created map[lexer.TableName]bool
 }
 
 const unseen = "The source lacks it, or the account cannot see it"
@@ -91,7 +94,7 @@ const unseen = "The source lacks it, or the account cannot see it"
 func (p *Plan) review(old, now session, programs []Program, progress Progress) {
 	r := review{
 		p, catalogue{&old, map[string]map[object]bool{}}, catalogue{&now, map[string]map[object]bool{}},
-		map[string]bool{}, map[Name]bool{},
+		map[string]bool{}, map[lexer.TableName]bool{},
 	}
 	progress("comparing the definitions, and looking at related objects", 0, 0)
 	for _, program := range programs {
@@ -147,7 +150,7 @@ func (r review) used(program Program) {
 }
 
 // columnNames returns the columns of a table in lower case.
-func (s *session) columnNames(n Name) (names []string) {
+func (s *session) columnNames(n lexer.TableName) (names []string) {
 	for _, row := range s.aboutTable("COLUMNS", n) {
 		names = append(names, strings.ToLower(row["COLUMN_NAME"]))
 	}
@@ -155,9 +158,9 @@ func (s *session) columnNames(n Name) (names []string) {
 }
 
 // tryView opens a view that worked at the moment of the restore.
-func (r review) tryView(n Name) {
+func (r review) tryView(n lexer.TableName) {
 	old, now := *r.old.session, *r.now.session
-	sql := "SELECT 1 FROM " + n.quoted() + " WHERE FALSE"
+	sql := "SELECT 1 FROM " + n.Quoted() + " WHERE FALSE"
 	now.rows(sql)
 	if !wire.Alive(now.err) {
 		return
@@ -175,18 +178,18 @@ func (r review) users() {
 		for _, row := range r.old.rows(fmt.Sprintf("SELECT * FROM information_schema.%s WHERE %s NOT IN %s AND "+
 			"(%[2]s = %[4]s OR INSTR(LOWER(%[5]s), LOWER(%[4]s))) ORDER BY %[2]s, %[6]s", v.view, v.schema,
 			instance.SystemSchemas, instance.Literal(database), v.body, v.name)) {
-			o := object{cmp.Or(v.kind, row["ROUTINE_TYPE"]), Name{row[v.schema], row[v.name]}}
+			o := object{cmp.Or(v.kind, row["ROUTINE_TYPE"]), lexer.TableName{Schema: row[v.schema], Table: row[v.name]}}
 			names := sorted(namesIn(row[v.body], o.Schema, r.request.ignoresCase))
-			i := slices.IndexFunc(names, func(n Name) bool { return r.created[n] })
-			noted := func(p Program) bool { return p.name == o.Name && strings.EqualFold(p.Kind, o.kind) }
+			i := slices.IndexFunc(names, func(n lexer.TableName) bool { return r.created[n] })
+			noted := func(p Program) bool { return p.name == o.TableName && strings.EqualFold(p.Kind, o.kind) }
 			switch {
 			case i < 0 || slices.ContainsFunc(r.byHand, noted):
 			case !r.now.has(o):
-				program := readProgram(r.old.session, o.kind, o.Name)
+				program := readProgram(r.old.session, o.kind, o.TableName)
 				r.doubt("dependency", "the %s has used %s. %s", program, names[i], unseen)
 				r.byHand = append(r.byHand, program)
-			case o.kind == "VIEW" && !r.created[o.Name]:
-				r.tryView(o.Name)
+			case o.kind == "VIEW" && !r.created[o.TableName]:
+				r.tryView(o.TableName)
 			}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/input"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/search"
 	binlogs "kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/scan"
@@ -65,14 +66,14 @@ func (r Request) FindDrop(ctx context.Context, find Search) (all Drop, _ error) 
 func (r Request) findDrop(ctx context.Context, find Search) (d Drop, err error) {
 	n, later := r.From, 0
 	var found search.Match
-	err = find(ctx, search.Request{Filter: n.definitions()}, true, func(l search.Line) error {
+	err = find(ctx, search.Request{Filter: definitions(n)}, true, func(l search.Line) error {
 		if l.Note != nil && l.Note.Incomplete {
 			d.Warnings = append(d.Warnings, "a later DROP may be missing: "+l.Note.Text)
 		}
 		if l.Match == nil || l.Match.Abandoned || !r.changedBy(l.Match) {
 			return nil
 		}
-		i := slices.IndexFunc(l.Match.Statements, n.droppedBy)
+		i := slices.IndexFunc(l.Match.Statements, func(s search.Statement) bool { return droppedBy(n, s) })
 		if i < 0 {
 			later++
 			return nil
@@ -87,19 +88,19 @@ func (r Request) findDrop(ctx context.Context, find Search) (d Drop, err error) 
 		err = errFound
 	}
 	if _, database := drops(d.Statement); database && errors.Is(err, errFound) {
-		found, err = n.firstPart(ctx, find, found)
+		found, err = firstPart(ctx, n, find, found)
 		err = cmp.Or(err, errFound)
 	}
 	d.GTID, d.Time = found.GTID, found.Time
 	switch {
-	case err == nil && n.whole():
-		return d, fmt.Errorf("the binlog has no DROP DATABASE of %s. %s", n.Schema, n.otherMoment())
+	case err == nil && n.IsDatabase():
+		return d, fmt.Errorf("the binlog has no DROP DATABASE of %s. %s", n.Schema, otherMoment(n))
 	case err == nil:
-		return d, fmt.Errorf("the binlog has no DROP or TRUNCATE of %s. %s", n, n.otherMoment())
+		return d, fmt.Errorf("the binlog has no DROP or TRUNCATE of %s. %s", n, otherMoment(n))
 	case !errors.Is(err, errFound):
 		return d, fmt.Errorf("search for the DROP of %s: %w", n, err)
 	case later > 0:
-		d.Warnings = append(d.Warnings, fmt.Sprintf("%s has later DDL, too. %s", n, n.otherMoment()))
+		d.Warnings = append(d.Warnings, fmt.Sprintf("%s has later DDL, too. %s", n, otherMoment(n)))
 	}
 	return d, nil
 }
@@ -122,7 +123,7 @@ func (r Request) isNamed(name string) bool {
 		name = strings.ToLower(name)
 	}
 	table, own := strings.CutPrefix(name, r.From.Schema+".")
-	return own && (r.From.whole() || table == "*" || table == r.From.Table)
+	return own && (r.From.IsDatabase() || table == "*" || table == r.From.Table)
 }
 
 // effective returns the DROP that has removed something, and describes it in d. A server also logs a DROP IF EXISTS
@@ -135,7 +136,7 @@ func (r Request) effective(ctx context.Context, find Search, drop search.Match, 
 		return drop, nil
 	}
 	var renamed error
-	before, filter := drop.Position, search.Filter{Tables: []string{r.From.quoted()}}
+	before, filter := drop.Position, search.Filter{Tables: []string{r.From.Quoted()}}
 	// After any other error, the older binlog is unknown, and the present candidate is the best one.
 	_ = find(ctx, search.Request{Filter: filter, Before: &before}, true, func(l search.Line) error {
 		m := l.Match
@@ -146,11 +147,11 @@ func (r Request) effective(ctx context.Context, find Search, drop search.Match, 
 			return errFound
 		}
 		s := m.Statements[0]
-		if !r.From.whole() && !m.More && begins(s.Text, "RENAME") && r.renamedAway(s.Tables) {
+		if !r.From.IsDatabase() && !m.More && begins(s.Text, "RENAME") && r.renamedAway(s.Tables) {
 			renamed = fmt.Errorf("%s did not exist at its last DROP, because %s has renamed it. --before-gtid %[2]s "+
 				"restores it as it was then", r.From, m.GTID)
 		}
-		if !begins(s.Text, "DROP") || !r.From.droppedBy(s) {
+		if !begins(s.Text, "DROP") || !droppedBy(r.From, s) {
 			return errFound
 		}
 		drop, d.Statement = *m, s.Text
@@ -178,8 +179,8 @@ const longestDrop = 24 * time.Hour
 // firstPart returns the first transaction of a DROP DATABASE. MySQL first logs a DROP TABLE IF EXISTS for each
 // table that is not InnoDB. An operator's own statement looks the same. Taking it for a part loses no rows,
 // because any other change ends the search.
-func (n Name) firstPart(ctx context.Context, find Search, drop search.Match) (search.Match, error) {
-	first, filter := drop, search.Filter{Tables: []string{n.quoted()}, Since: drop.Time.Add(-longestDrop)}
+func firstPart(ctx context.Context, n lexer.TableName, find Search, drop search.Match) (search.Match, error) {
+	first, filter := drop, search.Filter{Tables: []string{n.Quoted()}, Since: drop.Time.Add(-longestDrop)}
 	err := find.recent(ctx, search.Request{Filter: filter, Before: &drop.Position}, func(l search.Line) error {
 		m := l.Match
 		if m == nil {
@@ -206,13 +207,13 @@ func drops(statement string) (all, database bool) {
 }
 
 // otherMoment says how an operator finds another moment.
-func (n Name) otherMoment() string {
+func otherMoment(n lexer.TableName) string {
 	return fmt.Sprintf("`kingbus binlog search --kind ddl,truncate --table %s` shows its history; "+
 		"--before-gtid or --to names a moment", input.Shell(n.String()))
 }
 
 // droppedBy reports whether a statement that the search has matched removes all rows.
-func (n Name) droppedBy(s search.Statement) bool {
+func droppedBy(n lexer.TableName, s search.Statement) bool {
 	all, database := drops(s.Text)
-	return database || all && !n.whole()
+	return database || all && !n.IsDatabase()
 }

@@ -17,9 +17,9 @@ import (
 // the true values from the restored server, which belongs to this process.
 
 // showCreate returns the definition of a table. Expressions keep their characters only without a conversion.
-func (s *session) showCreate(n Name) string {
+func (s *session) showCreate(n lexer.TableName) string {
 	s.exec("SET SESSION character_set_results = NULL")
-	create := s.row("SHOW CREATE TABLE " + n.quoted())["Create Table"]
+	create := s.row("SHOW CREATE TABLE " + n.Quoted())["Create Table"]
 	s.exec("SET SESSION character_set_results = utf8mb4")
 	return create
 }
@@ -107,10 +107,10 @@ func (s *session) run(sql string) {
 }
 
 // probe inserts rows into an empty copy of a column, and returns the stored values as SQL. They must ascend.
-func (s *session) probe(n Name, c schema.Column, rows []string) (values []string) {
-	copied := Name{n.Schema, temporaryPrefix + "probe"}.quoted()
+func (s *session) probe(n lexer.TableName, c schema.Column, rows []string) (values []string) {
+	copied := lexer.TableName{Schema: n.Schema, Table: temporaryPrefix + "probe"}.Quoted()
 	s.run("DROP TEMPORARY TABLE IF EXISTS " + copied)
-	s.run("CREATE TEMPORARY TABLE " + copied + " AS SELECT " + lexer.QuoteName(c.Name) + " AS v FROM " + n.quoted() +
+	s.run("CREATE TEMPORARY TABLE " + copied + " AS SELECT " + lexer.QuoteName(c.Name) + " AS v FROM " + n.Quoted() +
 		" LIMIT 0")
 	s.run("INSERT INTO " + copied + " (v) VALUES " + strings.Join(rows, ", "))
 	binary, read := c.Charset == "" || c.Charset == "binary", "HEX(CONVERT(v USING utf8mb4))"
@@ -130,10 +130,10 @@ func (s *session) probe(n Name, c schema.Column, rows []string) (values []string
 
 // floatDefault returns all digits of a default. A copy of the column would round it, and SELECT needs a row. So an
 // INSERT computes the value, and then fails before it stores anything.
-func (s *session) floatDefault(n Name, c schema.Column) string {
+func (s *session) floatDefault(n lexer.TableName, c schema.Column) string {
 	const outOfRange = 1690
 	s.run(fmt.Sprintf("INSERT INTO %s (%s) VALUES (EXP(1000 + 0 * (@kingbus_default := DEFAULT(%[2]s) * 1e0)))",
-		n.quoted(), lexer.QuoteName(c.Name)))
+		n.Quoted(), lexer.QuoteName(c.Name)))
 	if wire.IsCode(s.err, outOfRange) {
 		s.err = nil
 	}
@@ -143,11 +143,11 @@ func (s *session) floatDefault(n Name, c schema.Column) string {
 // alter returns a statement that changes the temporary table. ALTER TABLE rounds the default of each FLOAT that it
 // does not name.
 func (t *Table) alter(clauses ...string) string {
-	return "ALTER TABLE " + t.temporary.quoted() + " " + strings.Join(slices.Concat(t.keepDefaults, clauses), ", ")
+	return "ALTER TABLE " + t.temporary.Quoted() + " " + strings.Join(slices.Concat(t.keepDefaults, clauses), ", ")
 }
 
 // describe returns a line for each column and each part of an index, as a server has understood them.
-func (s *session) describe(n Name, otherDefaults []string) (lines []string) {
+func (s *session) describe(n lexer.TableName, otherDefaults []string) (lines []string) {
 	add := func(view, kind, name string, fields ...string) {
 		for _, row := range s.aboutTable(view, n) {
 			// MySQL shows a TIMESTAMP in the zone of the session that has set it.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/recovery/restore"
 )
@@ -80,7 +81,7 @@ func (p *Plan) keepStopwords(old, now *session, t *Table, list string) {
 			p.doubtWords(t, "the source refuses its stopwords: %v. Restore that table first", is.err)
 			return
 		}
-		words := "SELECT HEX(value) FROM " + name.quoted() + " ORDER BY 1"
+		words := "SELECT HEX(value) FROM " + name.Quoted() + " ORDER BY 1"
 		if fmt.Sprint(was.rows(words)) != fmt.Sprint(is.rows(words)) || cmp.Or(was.err, is.err) != nil {
 			p.doubtWords(t, "its stopwords in %s may have changed", list)
 		}
@@ -94,7 +95,7 @@ func (p *Plan) keepStopwords(old, now *session, t *Table, list string) {
 var encoded = regexp.MustCompile(`\W`)
 
 // fulltextConfig returns what InnoDB stores with a table. It sets a global variable of the restored server.
-func (s *session) fulltextConfig(n Name) map[string]string {
+func (s *session) fulltextConfig(n lexer.TableName) map[string]string {
 	encode := func(part string) string {
 		if s.c.MariaDB() {
 			return s.row("SELECT BINARY CONVERT(" + instance.Literal(part) + " USING filename) AS n")["n"]
@@ -112,7 +113,7 @@ func (s *session) fulltextConfig(n Name) map[string]string {
 }
 
 // fromInnoDB decodes InnoDB's name of a table. MySQL can do that only for a table with its own tablespace.
-func (s *session) fromInnoDB(name string) Name {
+func (s *session) fromInnoDB(name string) lexer.TableName {
 	switch {
 	case !strings.Contains(name, "@"):
 	case s.c.MariaDB():
@@ -123,5 +124,5 @@ func (s *session) fromInnoDB(name string) Name {
 			"information_schema.INNODB_TABLESPACES_BRIEF s USING (SPACE) WHERE t.NAME = " + instance.Literal(name))["n"]
 	}
 	database, table, _ := strings.Cut(name, "/")
-	return Name{database, table}
+	return lexer.TableName{Schema: database, Table: table}
 }

@@ -19,14 +19,14 @@ func (p *Plan) linkKeys() {
 			parent, start, end := parentOf(key, t.from.Schema)
 			together := func(o *Table) bool { return o.from == parent && o.first == t.first }
 			if at := slices.IndexFunc(p.Tables, together); at >= 0 {
-				t.addKeys[i] = key[:start] + p.Tables[at].temporary.quoted() + key[end:]
+				t.addKeys[i] = key[:start] + p.Tables[at].temporary.Quoted() + key[end:]
 			}
 		}
 	}
 }
 
 // parentOf returns the parent of a foreign key in a database, and where its name begins and ends.
-func parentOf(key, database string) (parent Name, start, end int) {
+func parentOf(key, database string) (parent lexer.TableName, start, end int) {
 	c := lexer.Cursor{Tokens: lexer.Dialect{}.Tokens(key, len(key))}
 	for c.Tok().Kind != lexer.EOF && c.Tok().Kind != lexer.Bad && !c.Accept("REFERENCES") {
 		c.Next()
@@ -35,12 +35,12 @@ func parentOf(key, database string) (parent Name, start, end int) {
 }
 
 // nextName reads the name of a table, and returns where it begins and ends. database is the default.
-func nextName(c *lexer.Cursor, database string) (n Name, start, end int) {
+func nextName(c *lexer.Cursor, database string) (n lexer.TableName, start, end int) {
 	first := c.Next()
 	if !c.AcceptOp(".") {
-		return Name{database, first.Text}, first.Start, first.End
+		return lexer.TableName{Schema: database, Table: first.Text}, first.Start, first.End
 	}
-	return Name{first.Text, c.Tok().Text}, first.Start, c.Tok().End
+	return lexer.TableName{Schema: first.Text, Table: c.Tok().Text}, first.Start, c.Tok().End
 }
 
 // keysInto returns the foreign keys whose parents are in a database.
@@ -69,17 +69,17 @@ func (r review) keys(progress Progress) {
 		}
 	}
 	inner := func(k schema.ForeignKey) bool {
-		return r.created[Name{k.Schema, k.Table}] || !r.created[Name{k.ParentSchema, k.ParentTable}]
+		return r.created[k.Child()] || !r.created[k.Parent()]
 	}
 	has := slices.DeleteFunc(keysInto(r.now.session, r.request.From.Schema), inner)
 	for _, k := range has {
-		progress("checking the foreign keys of "+Name{k.Schema, k.Table}.String(), 0, 0)
+		progress("checking the foreign keys of "+k.Child().String(), 0, 0)
 		r.findOrphans(*r.now.session, k)
 	}
 	for _, k := range slices.DeleteFunc(r.oldKeys(), inner) {
-		child, parent := Name{k.Schema, k.Table}, Name{k.ParentSchema, k.ParentTable}
+		child, parent := k.Child(), k.Parent()
 		remains := slices.ContainsFunc(has, func(now schema.ForeignKey) bool {
-			return Name{now.Schema, now.Table} == child && now.ParentTable == k.ParentTable &&
+			return now.Child() == child && now.ParentTable == k.ParentTable &&
 				slices.Equal(now.Columns, k.Columns)
 		})
 		switch {
@@ -94,7 +94,7 @@ func (r review) keys(progress Progress) {
 }
 
 // leaveKey adds a foreign key of the moment to the script.
-func (r review) leaveKey(child Name, name string) {
+func (r review) leaveKey(child lexer.TableName, name string) {
 	elements, _, _ := splitDefinition(r.oldChild(child))
 	for _, e := range elements {
 		if e.kind == foreignKey && e.name == name {
@@ -102,7 +102,7 @@ func (r review) leaveKey(child Name, name string) {
 				Kind:   "foreign key",
 				Name:   name,
 				name:   child,
-				create: "ALTER TABLE " + child.quoted() + " ADD " + e.text,
+				create: "ALTER TABLE " + child.Quoted() + " ADD " + e.text,
 			})
 		}
 	}
@@ -119,9 +119,9 @@ func (p *Plan) findOrphans(s session, k schema.ForeignKey) {
 		columns = append(columns, "c."+lexer.QuoteName(name))
 		equal = append(equal, "p."+lexer.QuoteName(k.ParentColumns[i])+" = "+columns[i])
 	}
-	child, parent := Name{k.Schema, k.Table}, Name{k.ParentSchema, k.ParentTable}
-	orphans := " FROM " + child.quoted() + " c WHERE " + strings.Join(columns, " IS NOT NULL AND ") +
-		" IS NOT NULL AND NOT EXISTS (SELECT 1 FROM " + parent.quoted() + " p WHERE " +
+	child, parent := k.Child(), k.Parent()
+	orphans := " FROM " + child.Quoted() + " c WHERE " + strings.Join(columns, " IS NOT NULL AND ") +
+		" IS NOT NULL AND NOT EXISTS (SELECT 1 FROM " + parent.Quoted() + " p WHERE " +
 		strings.Join(equal, " AND ") + ")"
 	switch n := s.row("SELECT COUNT(*) AS n" + orphans)["n"]; {
 	case wire.IsCode(s.err, noTable):

@@ -36,7 +36,7 @@ func (r Request) FindLater(ctx context.Context, find Search, plan restore.Plan) 
 		return l, nil
 	}
 	l.moment = " --before-gtid " + plan.Next.GTID
-	filter := r.From.definitions()
+	filter := definitions(r.From)
 	filter.Since = plan.Next.Committed.Add(-longestDrop) // MariaDB logs when a statement began
 	// A match names only some tables of a long RENAME. But each copy has its CREATE in the same connection.
 	renames := map[uint32]bool{}
@@ -110,12 +110,12 @@ func begins(statement string, phrases ...string) bool {
 }
 
 // definitions returns a filter for the DDL of a table or a database.
-func (n Name) definitions() search.Filter {
-	return search.Filter{Tables: []string{n.quoted()}, Kinds: []string{string(scan.DDL), string(scan.Truncate)}}
+func definitions(n lexer.TableName) search.Filter {
+	return search.Filter{Tables: []string{n.Quoted()}, Kinds: []string{string(scan.DDL), string(scan.Truncate)}}
 }
 
 // keep judges a requested table or view whose name the source has. had and has are its rows in TABLES.
-func (p *Plan) keep(old, now *session, n Name, had, has map[string]string) {
+func (p *Plan) keep(old, now *session, n lexer.TableName, had, has map[string]string) {
 	p.Existing = append(p.Existing, n.String())
 	replaced, restored := p.later.of(n.Table)
 	if had["TABLE_TYPE"] == "VIEW" {
@@ -148,18 +148,19 @@ func (p *Plan) keep(old, now *session, n Name, had, has map[string]string) {
 	if replaced != "" {
 		for _, row := range triggersOf(old, n) {
 			if trigger := row["TRIGGER_NAME"]; !p.isTaken("TRIGGER", trigger) {
-				p.leave(readProgram(old, "TRIGGER", Name{n.Schema, trigger}), "its table was replaced")
+				name := lexer.TableName{Schema: n.Schema, Table: trigger}
+				p.leave(readProgram(old, "TRIGGER", name), "its table was replaced")
 			}
 		}
 	}
 }
 
 // isEmpty reports whether a table is known to have no rows.
-func (s *session) isEmpty(n Name) bool {
+func (s *session) isEmpty(n lexer.TableName) bool {
 	if s.err != nil {
 		return false
 	}
-	empty := s.row("SELECT 1 FROM "+n.quoted()+" LIMIT 1") == nil && s.err == nil
+	empty := s.row("SELECT 1 FROM "+n.Quoted()+" LIMIT 1") == nil && s.err == nil
 	if wire.Alive(s.err) { // a table that is only kept must not end the restore
 		s.err = nil
 	}

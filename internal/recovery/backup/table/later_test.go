@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/search"
 	"kingbus/internal/storage/scan"
@@ -25,7 +26,7 @@ func logOf(statements string) Search {
 			e := (&scan.Statement{Schema: "d", Text: text}).Effect()
 			s := search.Statement{Text: text}
 			for _, n := range e.Tables {
-				s.Tables = append(s.Tables, Name(n).String())
+				s.Tables = append(s.Tables, n.String())
 			}
 			at := binlog.Position{File: "b.000001", Pos: uint64(i + 1)}
 			if r.Before != nil && !r.Before.After(at) || len(r.Kinds) > 0 && e.Kind.ChangesRows() ||
@@ -59,7 +60,8 @@ func TestEffectiveDrop(t *testing.T) {
 		{"t", "RENAME TABLE t TO u, v TO t" + again, false, "2 <nil>"},
 		{"", "INSERT t VALUES (1); DROP DATABASE d; DROP DATABASE IF EXISTS d; DROP SCHEMA D", false, "2 <nil>"},
 	} {
-		d, err := Request{From: Name{"d", c.table}, ignoresCase: c.ignoresCase}.FindDrop(t.Context(), logOf(c.log))
+		from := lexer.TableName{Schema: "d", Table: c.table}
+		d, err := Request{From: from, ignoresCase: c.ignoresCase}.FindDrop(t.Context(), logOf(c.log))
 		if got := fmt.Sprint(d.GTID, " ", err); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %s, want %s", c.log, got, c.want)
 		}
@@ -71,7 +73,7 @@ func TestDropAfterCorruption(t *testing.T) {
 	find := func(ctx context.Context, r search.Request, values bool, each func(search.Line) error) error {
 		return cmp.Or(logOf("DROP TABLE IF EXISTS t; DROP DATABASE d")(ctx, r, values, each), io.ErrUnexpectedEOF)
 	}
-	_, err := Request{From: Name{Schema: "d"}}.FindDrop(t.Context(), find)
+	_, err := Request{From: lexer.TableName{Schema: "d"}}.FindDrop(t.Context(), find)
 	if !errors.Is(err, io.ErrUnexpectedEOF) || !strings.Contains(err.Error(), "--before-gtid 1 ") {
 		t.Errorf("got %v", err)
 	}
@@ -90,7 +92,7 @@ func TestFindLater(t *testing.T) {
 		restored + "; DROP DATABASE d":                                              "4 false",
 	} {
 		plan := restore.Plan{End: binlog.Position{File: "b.000001", Pos: 2}, Next: &restore.Transaction{}}
-		whole := Name{Schema: "d"}
+		whole := lexer.TableName{Schema: "d"}
 		l, err := Request{From: whole, To: whole}.FindLater(t.Context(), logOf("TRUNCATE t"+log), plan)
 		replaced, restored := l.of("t")
 		if got := fmt.Sprint(replaced, " ", restored); err != nil || got != want {

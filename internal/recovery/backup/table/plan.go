@@ -59,7 +59,7 @@ type Table struct {
 	ForeignKeys []string  `json:"foreign_keys,omitempty"`
 	Triggers    []Program `json:"triggers,omitempty"`
 
-	from, to, temporary   Name
+	from, to, temporary   lexer.TableName
 	definition            *schema.Table
 	columns               []column // none if the rows are not copied
 	create                string
@@ -100,8 +100,8 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn, later
 		}
 	}
 	for _, n := range r.each(r.From) {
-		if len(databases) == 0 || !n.whole() && had[n.Table] == nil {
-			return nil, cmp.Or(old.err, fmt.Errorf("%s did not exist at that moment. %s", n, n.otherMoment()))
+		if len(databases) == 0 || !n.IsDatabase() && had[n.Table] == nil {
+			return nil, cmp.Or(old.err, fmt.Errorf("%s did not exist at that moment. %s", n, otherMoment(n)))
 		}
 	}
 	p.addDatabase(old, now, databases[0]["DEFAULT_COLLATION_NAME"])
@@ -109,7 +109,8 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn, later
 		p.addPrograms(old, now)
 	}
 	for _, name := range slices.Sorted(maps.Keys(had)) {
-		from, to := Name{r.From.Schema, name}, Name{r.To.Schema, cmp.Or(r.To.Table, name)}
+		from := lexer.TableName{Schema: r.From.Schema, Table: name}
+		to := lexer.TableName{Schema: r.To.Schema, Table: cmp.Or(r.To.Table, name)}
 		switch {
 		case !r.includes(from):
 		case has[to.Table] != nil && r.beside():
@@ -142,7 +143,7 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn, later
 		why = append(why, "a restore never replaces what exists. "+r.example()+" restores it under another name")
 	}
 	return p, fmt.Errorf("nothing of %s can be restored: %s", r.Names(r.From),
-		cmp.Or(strings.Join(why, "; "), "it was empty at that moment. "+r.From.otherMoment()))
+		cmp.Or(strings.Join(why, "; "), "it was empty at that moment. "+otherMoment(r.From)))
 }
 
 func (p *Plan) warn(format string, args ...any) {
@@ -212,7 +213,7 @@ func storesRows(engine string) bool {
 	return slices.Contains([]string{"INNODB", "MYISAM", "ARIA", "ARCHIVE", "CSV", "ROCKSDB"}, strings.ToUpper(engine))
 }
 
-func (p *Plan) addTable(old, now *session, from, to Name, shown map[string]string) {
+func (p *Plan) addTable(old, now *session, from, to lexer.TableName, shown map[string]string) {
 	engine := shown["ENGINE"]
 	stores := storesRows(engine)
 	if !stores && engine != "MEMORY" && engine != "BLACKHOLE" { // an INSERT could change other tables or servers
@@ -228,7 +229,7 @@ func (p *Plan) addTable(old, now *session, from, to Name, shown map[string]strin
 		return
 	}
 	t := &Table{Name: from.String(), As: to.String(), from: from, to: to}
-	t.temporary = Name{to.Schema, temporaryName(to.Table)}
+	t.temporary = lexer.TableName{Schema: to.Schema, Table: temporaryName(to.Table)}
 	create := old.showCreate(from)
 	if old.err == nil {
 		t.definition, old.err = schema.ReadColumns(old.ctx, old.c, from.Schema, from.Table)
@@ -291,7 +292,7 @@ func (p *Plan) define(old, now *session, t *Table, create, rowFormat string) {
 	options = historyStart.ReplaceAllStringFunc(options, func(clause string) string {
 		return "STARTS TIMESTAMP" + p.localTime(now, t, strings.Split(clause, "'")[1])
 	})
-	t.create = "CREATE TABLE " + t.temporary.quoted() + " (\n  " + strings.Join(
+	t.create = "CREATE TABLE " + t.temporary.Quoted() + " (\n  " + strings.Join(
 		kept,
 		",\n  ",
 	) + "\n)" + rowFormat + options

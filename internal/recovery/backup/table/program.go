@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/sysvar"
 	"kingbus/internal/mysql/wire"
 )
@@ -17,7 +18,7 @@ type Program struct {
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 
-	name    Name
+	name    lexer.TableName
 	definer string // of a trigger
 	// shown is the row of SHOW CREATE. It has the session variables that the server stores with the program.
 	shown  map[string]string
@@ -38,8 +39,8 @@ func (p *Plan) sessionOf(row map[string]string) string {
 		instance.Literal(cmp.Or(row["collation_connection"], "utf8mb4_general_ci")))
 }
 
-func readProgram(old *session, kind string, n Name) Program {
-	row := old.row("SHOW CREATE " + kind + " " + n.quoted())
+func readProgram(old *session, kind string, n lexer.TableName) Program {
+	row := old.row("SHOW CREATE " + kind + " " + n.Quoted())
 	p := Program{Kind: strings.ToLower(kind), Name: n.String(), name: n, shown: row}
 	for column, text := range row {
 		if strings.EqualFold(column, "Create "+kind) || column == "SQL Original Statement" {
@@ -69,7 +70,7 @@ func (p *Plan) create(s *session, program Program) {
 }
 
 // triggersOf returns the rows of TRIGGERS for a table, in the order in which the triggers fire.
-func triggersOf(s *session, n Name) []map[string]string {
+func triggersOf(s *session, n lexer.TableName) []map[string]string {
 	only := "AND EVENT_OBJECT_TABLE = " + instance.Literal(n.Table) + " ORDER BY ACTION_ORDER, TRIGGER_NAME"
 	return slices.DeleteFunc(s.about("TRIGGERS", "EVENT_OBJECT_SCHEMA", n.Schema, only),
 		func(row map[string]string) bool { return row["EVENT_OBJECT_TABLE"] != n.Table })
@@ -78,7 +79,7 @@ func triggersOf(s *session, n Name) []map[string]string {
 // addTriggers adds the triggers of a table.
 func (p *Plan) addTriggers(old *session, t *Table) {
 	for _, row := range triggersOf(old, t.from) {
-		n := Name{t.from.Schema, row["TRIGGER_NAME"]}
+		n := lexer.TableName{Schema: t.from.Schema, Table: row["TRIGGER_NAME"]}
 		trigger := readProgram(old, "TRIGGER", n)
 		_, head, hasTable := findKeywords(trigger.create, "ON")
 		body, _, hasBody := findKeywords(trigger.create, "FOR EACH ROW")
@@ -92,7 +93,7 @@ func (p *Plan) addTriggers(old *session, t *Table) {
 				n, p.request.example())
 		default:
 			trigger.definer = row["DEFINER"]
-			trigger.create = trigger.create[:head] + " " + t.temporary.quoted() + " " + trigger.create[body:]
+			trigger.create = trigger.create[:head] + " " + t.temporary.Quoted() + " " + trigger.create[body:]
 			t.Triggers = append(t.Triggers, trigger)
 		}
 	}
@@ -115,7 +116,7 @@ func (p *Plan) addPrograms(old, now *session) {
 	database := p.request.From.Schema
 	has := programsOf(now, database)
 	for _, had := range programsOf(old, database) {
-		n := Name{database, had[1]}
+		n := lexer.TableName{Schema: database, Table: had[1]}
 		program := readProgram(old, had[0], n)
 		if slices.Contains(has, had) {
 			p.Existing = append(p.Existing, program.String())
@@ -135,7 +136,7 @@ func (p *Plan) addPrograms(old, now *session) {
 			// Without its DEFINER, ALTER would give the event the privileges of the operator.
 			_, end, _ = findKeywords(program.create, "EVENT")
 			p.warn("the %s is disabled: ALTER%s %s ENABLE starts it", program,
-				strings.TrimPrefix(program.create[:end], "CREATE"), n.quoted())
+				strings.TrimPrefix(program.create[:end], "CREATE"), n.Quoted())
 		}
 		p.Programs = append(p.Programs, program)
 	}

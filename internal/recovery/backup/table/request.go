@@ -20,9 +20,6 @@ import (
 	"kingbus/internal/mysql/lexer"
 )
 
-// Name is the name of a table. Without Table, it means the whole database.
-type Name struct{ Schema, Table string }
-
 const (
 	namePart = "(`(?:[^`]|``)+`|[^`.,*%?'\"\\s]+)"
 	maxName  = 64
@@ -31,10 +28,10 @@ const (
 var namePattern = regexp.MustCompile(`^(?:` + namePart + `\.)?(?:` + namePart + `|\*)$`)
 
 // parseName parses DATABASE.TABLE or DATABASE.*. schema is the database of a name without one.
-func parseName(text, schema string) (Name, error) {
+func parseName(text, schema string) (lexer.TableName, error) {
 	m := namePattern.FindStringSubmatch(strings.TrimSpace(text))
 	if m == nil || m[1] == "" && schema == "" || !utf8.ValidString(text) {
-		return Name{}, fmt.Errorf("%.140q is neither DATABASE.TABLE nor 'DATABASE.*'; "+
+		return lexer.TableName{}, fmt.Errorf("%.140q is neither DATABASE.TABLE nor 'DATABASE.*'; "+
 			"a name with special characters needs backticks", text)
 	}
 	parts := m[1:]
@@ -43,35 +40,18 @@ func parseName(text, schema string) (Name, error) {
 			parts[i] = strings.ReplaceAll(part[1:len(part)-1], "``", "`")
 		}
 		if utf8.RuneCountInString(parts[i]) > maxName {
-			return Name{}, fmt.Errorf("%.140q: a name has at most %d characters", text, maxName)
+			return lexer.TableName{}, fmt.Errorf("%.140q: a name has at most %d characters", text, maxName)
 		}
 	}
 	if parts[0] != "" {
 		schema = parts[0]
 	}
-	return Name{schema, parts[1]}, nil
-}
-
-func (n Name) whole() bool { return n.Table == "" }
-
-// String returns the name for messages.
-func (n Name) String() string {
-	if n.whole() {
-		return n.Schema + ".*"
-	}
-	return n.Schema + "." + n.Table
-}
-
-func (n Name) quoted() string {
-	if n.whole() {
-		return lexer.QuoteName(n.Schema) + ".*"
-	}
-	return lexer.QuoteName(n.Schema) + "." + lexer.QuoteName(n.Table)
+	return lexer.TableName{Schema: schema, Table: parts[1]}, nil
 }
 
 // Request says what is restored, and under which name.
 type Request struct {
-	From, To Name
+	From, To lexer.TableName
 	// Donor names the server of the backup, unless that is the source.
 	Donor string
 	// Selection is set if the restored server has replayed only those tables.
@@ -79,7 +59,7 @@ type Request struct {
 
 	// only has the tables if several are requested. From and To then are databases.
 	only        []string
-	excluded    []Name
+	excluded    []lexer.TableName
 	ignoresCase bool // the source does, in the names of tables
 }
 
@@ -98,7 +78,7 @@ func ParseRequest(table, as string, more ...string) (r Request, err error) {
 		}
 	}
 	switch {
-	case r.From.whole() != r.To.whole():
+	case r.From.IsDatabase() != r.To.IsDatabase():
 		return r, errors.New("--as must name a table for one table, and otherwise a database, like " + r.example())
 	case strings.Contains(instance.SystemSchemas, instance.Literal(strings.ToLower(r.To.Schema))):
 		return r, fmt.Errorf("%s is a database of the server itself: name another one with --as", r.To.Schema)
@@ -114,7 +94,7 @@ func (r *Request) addTables(more []string) error {
 		if err != nil {
 			return err
 		}
-		if n.Schema != r.From.Schema || n.whole() || r.From.whole() {
+		if n.Schema != r.From.Schema || n.IsDatabase() || r.From.IsDatabase() {
 			return errors.New("several names must be tables of one database: run the command for each database")
 		}
 		if !slices.Contains(tables, n.Table) {
@@ -134,7 +114,7 @@ func (r *Request) Exclude(tables ...string) error {
 		if err != nil {
 			return fmt.Errorf("--exclude: %w", err)
 		}
-		if !r.From.whole() || n.whole() || n.Schema != r.From.Schema {
+		if !r.From.IsDatabase() || n.IsDatabase() || n.Schema != r.From.Schema {
 			return fmt.Errorf("--exclude %s must name one of several restored tables", n)
 		}
 		r.excluded = append(r.excluded, n)
@@ -143,28 +123,28 @@ func (r *Request) Exclude(tables ...string) error {
 }
 
 // includes reports whether a table of the restored server is requested.
-func (r Request) includes(n Name) bool {
+func (r Request) includes(n lexer.TableName) bool {
 	named := slices.Contains(r.each(r.From), n) || (r.database() && n.Schema == r.From.Schema)
 	return named && !slices.Contains(r.excluded, n)
 }
 
 // each returns the requested names. side is From or To.
-func (r Request) each(side Name) []Name {
+func (r Request) each(side lexer.TableName) []lexer.TableName {
 	if r.only == nil {
-		return []Name{side}
+		return []lexer.TableName{side}
 	}
-	names := make([]Name, len(r.only))
+	names := make([]lexer.TableName, len(r.only))
 	for i, table := range r.only {
 		if r.ignoresCase {
 			table = strings.ToLower(table)
 		}
-		names[i] = Name{side.Schema, table}
+		names[i] = lexer.TableName{Schema: side.Schema, Table: table}
 	}
 	return names
 }
 
 // Names describes what is requested, for messages. side is From or To.
-func (r Request) Names(side Name) string {
+func (r Request) Names(side lexer.TableName) string {
 	if r.only == nil {
 		return side.String()
 	}
@@ -172,17 +152,17 @@ func (r Request) Names(side Name) string {
 }
 
 // database reports whether all objects of a database are requested.
-func (r Request) database() bool { return r.From.whole() && r.only == nil }
+func (r Request) database() bool { return r.From.IsDatabase() && r.only == nil }
 
 // beside reports whether the result is a copy under another name.
 func (r Request) beside() bool { return r.From != r.To }
 
 // example returns a flag that restores under another name.
 func (r Request) example() string {
-	n := Name{r.To.Schema, r.To.Table + "_old"}
-	if r.From.whole() {
-		n = Name{Schema: r.To.Schema + "_old"}
-	} else if r.To.whole() {
+	n := lexer.TableName{Schema: r.To.Schema, Table: r.To.Table + "_old"}
+	if r.From.IsDatabase() {
+		n = lexer.TableName{Schema: r.To.Schema + "_old"}
+	} else if r.To.IsDatabase() {
 		n.Table = r.From.Table
 	}
 	return "--as " + input.Shell(n.String())
@@ -201,7 +181,7 @@ func (r Request) Check(ctx context.Context, source mysqlctl.Conn) (Request, erro
 			*name = strings.ToLower(*name)
 		}
 		for i, n := range r.excluded {
-			r.excluded[i] = Name{r.From.Schema, strings.ToLower(n.Table)}
+			r.excluded[i] = lexer.TableName{Schema: r.From.Schema, Table: strings.ToLower(n.Table)}
 		}
 	}
 	s.needWritable()

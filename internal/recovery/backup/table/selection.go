@@ -14,7 +14,6 @@ import (
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/restore"
-	"kingbus/internal/storage/scan"
 )
 
 // Selection is the part of a server on which the restore of some tables depends. A replay that keeps this part
@@ -22,44 +21,45 @@ import (
 type Selection struct {
 	// Tables need their rows: the requested tables, their ancestors by foreign key, their sequences, and the
 	// tables with their stopwords.
-	Tables []scan.Name
+	Tables []lexer.TableName
 	// Related are the other objects whose definitions the review reads. Some of them may not exist.
-	Related []scan.Name
+	Related []lexer.TableName
 	// Obstacle says why rows events alone may give other rows than replication, or is "".
 	Obstacle string
 
 	ignoresCase     bool
-	kept, sequences map[scan.Name]bool
+	kept, sequences map[lexer.TableName]bool
 	// keys has the foreign keys into each database of Tables, and children the definitions of the tables that
 	// refer to a requested one. Both are from before Detach.
 	keys     map[string][]schema.ForeignKey
-	children map[Name]string
+	children map[lexer.TableName]string
 }
 
 // Tables returns the requested tables. A name without a table means the whole database.
-func (r Request) Tables() (names []scan.Name) {
+func (r Request) Tables() (names []lexer.TableName) {
 	for _, n := range r.each(r.From) {
 		if !slices.Contains(r.excluded, n) {
-			names = append(names, scan.Name(n))
+			names = append(names, n)
 		}
 	}
 	return names
 }
 
 // Select reads the Selection for some tables from a restored server. It changes only variables.
-func Select(ctx context.Context, restored mysqlctl.Conn, tables []scan.Name) (*Selection, error) {
+func Select(ctx context.Context, restored mysqlctl.Conn, tables []lexer.TableName) (*Selection, error) {
 	s := &session{ctx: ctx, c: restored}
 	variables := s.open()
 	sel := &Selection{
-		ignoresCase: variables["lower_case_table_names"] != "0", kept: map[scan.Name]bool{},
-		sequences: map[scan.Name]bool{}, keys: map[string][]schema.ForeignKey{}, children: map[Name]string{},
+		ignoresCase: variables["lower_case_table_names"] != "0", kept: map[lexer.TableName]bool{},
+		sequences: map[lexer.TableName]bool{}, keys: map[string][]schema.ForeignKey{},
+		children: map[lexer.TableName]string{},
 	}
 	for _, n := range tables {
 		sel.keep(n)
 	}
 	wanted := maps.Clone(sel.kept)
 	for i := 0; i < len(sel.Tables) && s.err == nil; i++ { // the list grows
-		sel.examine(s, Name(sel.Tables[i]), wanted[sel.Tables[i]])
+		sel.examine(s, sel.Tables[i], wanted[sel.Tables[i]])
 	}
 	sel.noteKeys(s, wanted)
 	sel.notePrograms(s, wanted)
@@ -77,20 +77,20 @@ func Select(ctx context.Context, restored mysqlctl.Conn, tables []scan.Name) (*S
 }
 
 // stored returns a name as the server stores it.
-func (sel *Selection) stored(n scan.Name) scan.Name {
+func (sel *Selection) stored(n lexer.TableName) lexer.TableName {
 	if sel.ignoresCase {
-		return scan.Name{Schema: strings.ToLower(n.Schema), Table: strings.ToLower(n.Table)}
+		return lexer.TableName{Schema: strings.ToLower(n.Schema), Table: strings.ToLower(n.Table)}
 	}
 	return n
 }
 
 // Has reports whether a table is among Tables.
-func (sel *Selection) Has(n scan.Name) bool { return sel.kept[sel.stored(n)] }
+func (sel *Selection) Has(n lexer.TableName) bool { return sel.kept[sel.stored(n)] }
 
 // IsSequence reports whether one of Tables is a sequence.
-func (sel *Selection) IsSequence(n scan.Name) bool { return sel.sequences[sel.stored(n)] }
+func (sel *Selection) IsSequence(n lexer.TableName) bool { return sel.sequences[sel.stored(n)] }
 
-func (sel *Selection) keep(n scan.Name) {
+func (sel *Selection) keep(n lexer.TableName) {
 	if n = sel.stored(n); !sel.kept[n] {
 		sel.kept[n], sel.Tables = true, append(sel.Tables, n)
 	}
@@ -101,21 +101,21 @@ func (sel *Selection) refuse(format string, args ...any) {
 }
 
 // examine judges a table, and keeps the tables that it needs.
-func (sel *Selection) examine(s *session, n Name, wanted bool) {
+func (sel *Selection) examine(s *session, n lexer.TableName, wanted bool) {
 	def, err := schema.ReadColumns(s.ctx, s.c, n.Schema, n.Table)
 	if errors.Is(err, schema.ErrNotFound) {
 		// A parent can be missing. But the server also hides a table that it cannot open.
 		if wanted || len(s.aboutTable("TABLES", n)) > 0 {
-			sel.refuse("the backup has no ordinary table %s", n.quoted())
+			sel.refuse("the backup has no ordinary table %s", n.Quoted())
 		}
 		return
 	}
 	if s.err = err; err != nil {
 		return
 	}
-	sel.sequences[scan.Name(n)] = def.Sequence
+	sel.sequences[n] = def.Sequence
 	for _, k := range def.Parents {
-		sel.keep(scan.Name{Schema: k.ParentSchema, Table: k.ParentTable})
+		sel.keep(k.Parent())
 	}
 	create := s.showCreate(n)
 	elements, _, parsed := splitDefinition(create)
@@ -123,41 +123,41 @@ func (sel *Selection) examine(s *session, n Name, wanted bool) {
 	(&Plan{zone: utc}).postponeZoned(t, elements, false)
 	switch {
 	case def.Engine != "InnoDB":
-		sel.refuse("%s has the engine %s instead of InnoDB", n.quoted(), def.Engine)
+		sel.refuse("%s has the engine %s instead of InnoDB", n.Quoted(), def.Engine)
 		return
 	case def.Versioned:
-		sel.refuse("%s is system-versioned", n.quoted())
+		sel.refuse("%s is system-versioned", n.Quoted())
 	case !parsed:
-		sel.refuse("kingbus cannot parse the definition of %s", n.quoted())
+		sel.refuse("kingbus cannot parse the definition of %s", n.Quoted())
 	case t.zoned.stored || t.zoned.index || t.zoned.check:
-		sel.refuse("a generated column, an index or a check of %s depends on the time zone", n.quoted())
+		sel.refuse("a generated column, an index or a check of %s depends on the time zone", n.Quoted())
 	}
 	c := lexer.Cursor{Tokens: append(lexer.Dialect{}.Tokens(create, len(create)), lexer.Token{})}
 	for ; c.Tok().Kind != lexer.EOF && c.Tok().Kind != lexer.Bad; c.Next() {
 		if c.IsWord(0, "NEXTVAL", "LASTVAL", "SETVAL") && c.IsOp(1, "(") {
 			c.At += 2
 			sequence, _, _ := nextName(&c, n.Schema)
-			sel.keep(scan.Name(sequence))
+			sel.keep(sequence)
 		}
 	}
 	if wanted && slices.ContainsFunc(elements, element.isFulltext) {
 		if list := s.fulltextConfig(n)["stopword_table_name"]; list != "" {
-			sel.keep(scan.Name(s.fromInnoDB(list)))
+			sel.keep(s.fromInnoDB(list))
 		}
 	}
 }
 
 // noteKeys notes the foreign keys that Detach drops, as the review needs them.
-func (sel *Selection) noteKeys(s *session, wanted map[scan.Name]bool) {
+func (sel *Selection) noteKeys(s *session, wanted map[lexer.TableName]bool) {
 	for _, n := range sel.Tables {
 		if _, known := sel.keys[n.Schema]; known {
 			continue
 		}
 		sel.keys[n.Schema] = keysInto(s, n.Schema)
 		for _, k := range sel.keys[n.Schema] {
-			child, parent := Name{k.Schema, k.Table}, scan.Name{Schema: k.ParentSchema, Table: k.ParentTable}
+			child, parent := k.Child(), k.Parent()
 			if wanted[sel.stored(parent)] && sel.children[child] == "" {
-				sel.children[child], sel.Related = s.showCreate(child), append(sel.Related, scan.Name(child))
+				sel.children[child], sel.Related = s.showCreate(child), append(sel.Related, child)
 			}
 		}
 	}
@@ -165,26 +165,26 @@ func (sel *Selection) noteKeys(s *session, wanted map[scan.Name]bool) {
 
 // notePrograms adds to Related the programs that use a requested table or belong to it, and all that those use.
 // DDL of a table can drop a trigger, or break a view.
-func (sel *Selection) notePrograms(s *session, wanted map[scan.Name]bool) {
+func (sel *Selection) notePrograms(s *session, wanted map[lexer.TableName]bool) {
 	type program struct {
-		name  Name
+		name  lexer.TableName
 		view  bool
-		names map[Name]bool // it has the table of a trigger, too
+		names map[lexer.TableName]bool // it has the table of a trigger, too
 	}
 	var left []program
 	for _, v := range programViews {
 		for _, row := range s.rows(fmt.Sprintf("SELECT * FROM information_schema.%s WHERE %s NOT IN %s", v.view,
 			v.schema, instance.SystemSchemas)) {
-			p := program{Name{row[v.schema], row[v.name]}, v.kind == "VIEW", nil}
+			p := program{lexer.TableName{Schema: row[v.schema], Table: row[v.name]}, v.kind == "VIEW", nil}
 			p.names = namesIn(row[v.body], p.name.Schema, sel.ignoresCase)
 			if table := row["EVENT_OBJECT_TABLE"]; table != "" {
-				p.names[Name{p.name.Schema, table}] = true
+				p.names[lexer.TableName{Schema: p.name.Schema, Table: table}] = true
 			}
 			left = append(left, p)
 		}
 	}
-	related := map[Name]bool{}
-	isWanted := func(n Name) bool { return wanted[scan.Name(n)] }
+	related := map[lexer.TableName]bool{}
+	isWanted := func(n lexer.TableName) bool { return wanted[n] }
 	for before := -1; before != len(left); {
 		before = len(left)
 		left = slices.DeleteFunc(left, func(p program) bool {
@@ -194,13 +194,13 @@ func (sel *Selection) notePrograms(s *session, wanted map[scan.Name]bool) {
 			maps.Copy(related, p.names)
 			related[p.name] = true
 			if p.view { // it works only with the privileges of its definer
-				related[Name(restore.Accounts)] = true
+				related[restore.Accounts] = true
 			}
 			return true
 		})
 	}
 	for _, n := range sorted(related) {
-		sel.Related = append(sel.Related, scan.Name(n))
+		sel.Related = append(sel.Related, n)
 	}
 }
 
@@ -212,9 +212,9 @@ func (sel *Selection) Detach(ctx context.Context, restored mysqlctl.Conn) error 
 	s.exec("SET sql_log_bin = 0")
 	for _, keys := range sel.keys {
 		for _, k := range keys {
-			child, parent := Name{k.Schema, k.Table}, scan.Name{Schema: k.ParentSchema, Table: k.ParentTable}
-			if sel.Has(parent) && !sel.Has(scan.Name(child)) {
-				s.exec("ALTER TABLE " + child.quoted() + " DROP FOREIGN KEY " + lexer.QuoteName(k.Name))
+			child, parent := k.Child(), k.Parent()
+			if sel.Has(parent) && !sel.Has(child) {
+				s.exec("ALTER TABLE " + child.Quoted() + " DROP FOREIGN KEY " + lexer.QuoteName(k.Name))
 			}
 		}
 	}
@@ -225,13 +225,13 @@ func (sel *Selection) Detach(ctx context.Context, restored mysqlctl.Conn) error 
 func (r review) oldKeys() []schema.ForeignKey {
 	database := r.request.From.Schema
 	if sel := r.request.Selection; sel != nil {
-		return slices.Clone(sel.keys[sel.stored(scan.Name{Schema: database}).Schema])
+		return slices.Clone(sel.keys[sel.stored(lexer.TableName{Schema: database}).Schema])
 	}
 	return keysInto(r.old.session, database)
 }
 
 // oldChild returns the definition that the child of a requested table had at the moment of the restore.
-func (r review) oldChild(n Name) string {
+func (r review) oldChild(n lexer.TableName) string {
 	if sel := r.request.Selection; sel != nil {
 		return sel.children[n]
 	}

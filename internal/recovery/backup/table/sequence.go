@@ -20,7 +20,7 @@ func (p *Plan) ownSequences(t *Table, of schema.Column, column string) string {
 			depth++
 			sequence, from, to := nextName(&c, t.from.Schema)
 			foreign = foreign || !r.includes(sequence)
-			text, done = text+column[done:from]+Name{r.To.Schema, sequence.Table}.quoted(), to
+			text, done = text+column[done:from]+lexer.TableName{Schema: r.To.Schema, Table: sequence.Table}.Quoted(), to
 		case c.AcceptOp("("):
 			depth++
 		case c.AcceptOp(")"):

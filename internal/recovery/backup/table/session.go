@@ -103,7 +103,7 @@ func (s *session) about(view, column, schema, rest string) []map[string]string {
 }
 
 // aboutTable is about for a view with TABLE_SCHEMA and TABLE_NAME.
-func (s *session) aboutTable(view string, n Name) []map[string]string {
+func (s *session) aboutTable(view string, n lexer.TableName) []map[string]string {
 	return slices.DeleteFunc(s.about(view, "TABLE_SCHEMA", n.Schema, "AND TABLE_NAME = "+instance.Literal(n.Table)),
 		func(row map[string]string) bool { return row["TABLE_NAME"] != n.Table })
 }

@@ -135,14 +135,14 @@ func (p *Plan) tryTable(s session, t *Table) error {
 	}
 	for _, o := range p.Tables {
 		if o.definition.Sequence {
-			short, call := "val("+lexer.QuoteName(o.to.Table), "val("+o.temporary.quoted()
-			trial.create = strings.NewReplacer("val("+o.to.quoted(), call, short+")", call+")", short+",", call+",").
+			short, call := "val("+lexer.QuoteName(o.to.Table), "val("+o.temporary.Quoted()
+			trial.create = strings.NewReplacer("val("+o.to.Quoted(), call, short+")", call+")", short+",", call+",").
 				Replace(trial.create)
 		}
 	}
 	s.err = p.createTable(s, &trial)
 	t.settings = append(t.settings, trial.settings[len(t.settings):]...)
-	s.exec("DROP TABLE " + t.temporary.quoted())
+	s.exec("DROP TABLE " + t.temporary.Quoted())
 	return s.err
 }
 
@@ -159,11 +159,11 @@ func (p *Plan) createTables(s *session) error {
 		}
 		switch err := create(*s, t); {
 		case err == nil:
-		case !wire.Alive(err) || !p.request.From.whole():
+		case !wire.Alive(err) || !p.request.From.IsDatabase():
 			return fmt.Errorf("%s: %w", t.to, err)
 		default:
 			refusals = append(refusals, fmt.Sprintf("%s: %v. ", t.to, err))
-			flags = append(flags, "--exclude "+input.Shell(t.from.quoted()))
+			flags = append(flags, "--exclude "+input.Shell(t.from.Quoted()))
 		}
 	}
 	if refusals == nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/recovery/search"
@@ -52,14 +53,14 @@ func TestFindDrop(t *testing.T) {
 		}
 		return err
 	}
-	for n, want := range map[Name]string{{"d", "t"}: "2", {"d", ""}: "3"} {
+	for n, want := range map[lexer.TableName]string{{Schema: "d", Table: "t"}: "2", {Schema: "d", Table: ""}: "3"} {
 		d, err := Request{From: n}.FindDrop(t.Context(), find)
 		if err != nil || d.GTID != want || len(d.Warnings) != 1 {
 			t.Errorf("%s: got %+v, %v", n, d, err)
 		}
 	}
 	history = history[:2]
-	_, err := Request{From: Name{"d", "t"}}.FindDrop(t.Context(), find)
+	_, err := Request{From: lexer.TableName{Schema: "d", Table: "t"}}.FindDrop(t.Context(), find)
 	if err == nil || !strings.Contains(err.Error(), "--to") {
 		t.Errorf("without a DROP: %v", err)
 	}
@@ -83,7 +84,8 @@ func TestFindDropInParts(t *testing.T) {
 			}
 			return err
 		}
-		if d, err := (Request{From: Name{"d", ""}}).FindDrop(t.Context(), find); err != nil || d.GTID != "3" {
+		whole := Request{From: lexer.TableName{Schema: "d"}}
+		if d, err := whole.FindDrop(t.Context(), find); err != nil || d.GTID != "3" {
 			t.Errorf("after %s: got %+v, %v", name, d, err)
 		}
 	}
@@ -110,7 +112,8 @@ func TestLinkKeys(t *testing.T) {
 	} {
 		var p Plan
 		for _, name := range []string{"c", "p", "words"} {
-			p.Tables = append(p.Tables, &Table{from: Name{"d", name}, temporary: Name{"d", "new_" + name}})
+			temporary := lexer.TableName{Schema: "d", Table: "new_" + name}
+			p.Tables = append(p.Tables, &Table{from: lexer.TableName{Schema: "d", Table: name}, temporary: temporary})
 		}
 		p.Tables[0].addKeys, p.Tables[2].first = []string{fmt.Sprintf(key, parent)}, true
 		p.linkKeys()
@@ -134,7 +137,8 @@ func TestExclude(t *testing.T) {
 		{"d.t", "t"}: false,
 	} {
 		r, _ := ParseRequest(args[0], "")
-		if err := r.Exclude(args[1]); (err == nil) != valid || r.includes(Name{"d", "t"}) == valid {
+		name := lexer.TableName{Schema: "d", Table: "t"}
+		if err := r.Exclude(args[1]); (err == nil) != valid || r.includes(name) == valid {
 			t.Errorf("%q: %v", args, err)
 		}
 	}

@@ -23,6 +23,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
@@ -187,7 +188,7 @@ func (f *finder) connect(ctx context.Context, statements ...string) (c mysqlctl.
 }
 
 // doubt returns a refusal if a restore has doubts that may concern the rows of some tables. Without tables, all count.
-func doubt(all restore.Doubts, tables []scan.Name) error {
+func doubt(all restore.Doubts, tables []lexer.TableName) error {
 	about := all
 	if len(tables) > 0 {
 		about = nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/undo"
@@ -77,7 +78,7 @@ func (w *follower) advance(ctx context.Context, to undo.Cause) error {
 				w.chosen = true
 				return w.checkGaps()
 			}
-			if w.kept.Has(scan.Name{Schema: e.Table.Schema, Table: e.Table.Name}) {
+			if w.kept.Has(lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}) {
 				w.applied, err = true, w.out.Add(ctx, w.in.Format(), e)
 			}
 		}
@@ -131,8 +132,8 @@ func (w *follower) statement(s *scan.Statement) error {
 		return nil
 	}
 	effect := s.Effect()
-	touches := func(n scan.Name) bool { return effect.Touches(n.Schema, n.Table) }
-	creates := func(n scan.Name) bool { // Touches ignores CREATE TABLE IF NOT EXISTS
+	touches := func(n lexer.TableName) bool { return effect.Touches(n.Schema, n.Table) }
+	creates := func(n lexer.TableName) bool { // Touches ignores CREATE TABLE IF NOT EXISTS
 		return w.keys[n] == nil && scan.Effect{Tables: effect.Tables}.Touches(n.Schema, n.Table)
 	}
 	switch {

@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/undo"
 	"kingbus/internal/storage/history"
@@ -15,10 +16,10 @@ import (
 
 // TestStatementsBetweenCauses: the table p exists at the first cause, and its child late does not.
 func TestStatementsBetweenCauses(t *testing.T) {
-	p, late := scan.Name{Schema: "shop", Table: "p"}, scan.Name{Schema: "shop", Table: "late"}
+	p, late := lexer.TableName{Schema: "shop", Table: "p"}, lexer.TableName{Schema: "shop", Table: "late"}
 	w := &follower{
-		finder: &finder{reach: undo.Reach{Tables: []scan.Name{p, late}}, keys: keys{p: &node{}}},
-		kept:   &table.Selection{Tables: []scan.Name{p}}, tx: new(scan.Transaction),
+		finder: &finder{reach: undo.Reach{Tables: []lexer.TableName{p, late}}, keys: keys{p: &node{}}},
+		kept:   &table.Selection{Tables: []lexer.TableName{p}}, tx: new(scan.Transaction),
 	}
 	for text, refused := range map[string]bool{
 		"CREATE TABLE other (id INT)":           false,

@@ -11,7 +11,6 @@ import (
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
-	"kingbus/internal/storage/scan"
 )
 
 // The rules that change child rows. InnoDB treats SET DEFAULT like RESTRICT.
@@ -20,7 +19,7 @@ const cascade, setNull = "CASCADE", "SET NULL"
 func acts(rule string) bool { return rule == cascade || rule == setNull }
 
 // keys has the tables that cascades can reach, as the scratch server defines them.
-type keys map[scan.Name]*node
+type keys map[lexer.TableName]*node
 
 // node is a table.
 type node struct {
@@ -57,7 +56,7 @@ func (l *link) rule(c rows.Change) string {
 }
 
 // readKeys reads some tables, and all that their cascades can reach. It leaves out those that were created later.
-func readKeys(ctx context.Context, c mysqlctl.Conn, names []scan.Name) (keys, error) {
+func readKeys(ctx context.Context, c mysqlctl.Conn, names []lexer.TableName) (keys, error) {
 	ctx = schema.WithSharedScans(ctx) // those of the caller are about the source
 	k := keys{}
 	for queue := slices.Clone(names); len(queue) > 0; queue = queue[1:] {
@@ -74,18 +73,18 @@ func readKeys(ctx context.Context, c mysqlctl.Conn, names []scan.Name) (keys, er
 		k[queue[0]] = &node{Table: t}
 		for _, key := range t.Children {
 			if acts(key.OnDelete) || acts(key.OnUpdate) {
-				queue = append(queue, scan.Name{Schema: key.Schema, Table: key.Table})
+				queue = append(queue, lexer.TableName{Schema: key.Schema, Table: key.Table})
 			}
 		}
 	}
 	return k, k.connect()
 }
 
-func (k keys) names() (names []scan.Name) {
+func (k keys) names() (names []lexer.TableName) {
 	for name := range k {
 		names = append(names, name)
 	}
-	slices.SortFunc(names, func(a, b scan.Name) int { return strings.Compare(k[a].sql(), k[b].sql()) })
+	slices.SortFunc(names, func(a, b lexer.TableName) int { return strings.Compare(k[a].sql(), k[b].sql()) })
 	return names
 }
 
@@ -93,7 +92,7 @@ func (k keys) names() (names []scan.Name) {
 func (k keys) connect() error {
 	for _, n := range k {
 		for _, key := range n.Children {
-			l := &link{ForeignKey: key, child: k[scan.Name{Schema: key.Schema, Table: key.Table}]}
+			l := &link{ForeignKey: key, child: k[lexer.TableName{Schema: key.Schema, Table: key.Table}]}
 			if l.child == nil {
 				continue
 			}

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/restore"
-	"kingbus/internal/storage/scan"
 )
 
 // keysOf returns tables with the columns a and b. A foreign key is "child.columns parent.columns delete update",
@@ -17,7 +17,7 @@ func keysOf(t *testing.T, lines ...string) keys {
 	k, rules := keys{}, map[string]string{"C": cascade, "N": setNull, "R": "RESTRICT"}
 	find := func(word string) (*node, []string) {
 		name, columns, _ := strings.Cut(word, ".")
-		key := scan.Name{Table: name}
+		key := lexer.TableName{Table: name}
 		if k[key] == nil {
 			k[key] = &node{Table: &schema.Table{Name: name, Columns: []schema.Column{{Name: "a"}, {Name: "b"}}}}
 		}
@@ -43,7 +43,7 @@ func TestRanks(t *testing.T) {
 	k := keysOf(t, "a.a p.a C R", "z.a p.a C R", "m.a z.a C R", "a.b m.a R R", "m.b m.a C R")
 	var ranks []int
 	for _, name := range []string{"p", "z", "m", "a"} {
-		ranks = append(ranks, k[scan.Name{Table: name}].rank)
+		ranks = append(ranks, k[lexer.TableName{Table: name}].rank)
 	}
 	if !slices.Equal(ranks, []int{1, 2, 3, 4}) {
 		t.Errorf("got %v", ranks)
@@ -67,7 +67,7 @@ func TestPaths(t *testing.T) {
 		"NULL before the delete": {keys: []string{"c.a p.a N R", "c.b p.a C R", "d.a c.a C N"}, rivals: true},
 		"an update deletes none": {keys: []string{"c.a p.a N N", "c.b p.a C R", "d.a c.a C N"}, change: rows.Update},
 	} {
-		p := keysOf(t, c.keys...)[scan.Name{Table: "p"}]
+		p := keysOf(t, c.keys...)[lexer.TableName{Table: "p"}]
 		if c.change == "" {
 			c.change = rows.Delete
 		}
@@ -107,7 +107,7 @@ func TestMatches(t *testing.T) {
 }
 
 func TestDoubt(t *testing.T) {
-	tables := []scan.Name{{Schema: "shop", Table: "orders"}}
+	tables := []lexer.TableName{{Schema: "shop", Table: "orders"}}
 	for kind, refused := range map[string]bool{"statement": true, "backup": true, "fulltext": false, "zone": false} {
 		var doubts restore.Doubts
 		doubts.Add(kind, "a reason")

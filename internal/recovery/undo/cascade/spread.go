@@ -26,7 +26,7 @@ const statementParents, statementBytes = 499, 1 << 20
 // It works in the order of InnoDB: first the parent, and then its children. So a cycle ends at a row that is gone.
 func (f *finder) spread(ctx context.Context, cause undo.Cause, each func(*scan.Event) error) error {
 	e := cause.Event
-	n := f.keys[scan.Name{Schema: e.Table.Schema, Table: e.Table.Name}]
+	n := f.keys[lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}]
 	if n == nil {
 		return refuse("run the command again, and name the transactions by their GTIDs",
 			"%s.%s was not among the tables when the backup was restored", e.Table.Schema, e.Table.Name)

@@ -14,13 +14,13 @@ import (
 	"kingbus/internal/base/budget"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/search"
 	"kingbus/internal/recovery/undo"
-	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/series"
 	"kingbus/internal/storage/stream"
 )
@@ -35,7 +35,7 @@ type Config struct {
 	// Server has the tables. A search in Archive or Paths works without it.
 	Server *Server
 	// Node takes the place of a missing Server, and needs Known. It returns what undo.Undoer.Describe does at a node.
-	Node func(context.Context, scan.Name) ([]*schema.Table, gtid.Set, error)
+	Node func(context.Context, lexer.TableName) ([]*schema.Table, gtid.Set, error)
 	// Known gets each definition that is read, so that none is read twice. Optional.
 	Known Definitions
 	// SearchCommand is that of undo.Undoer.
@@ -47,14 +47,14 @@ type Config struct {
 }
 
 // Definitions has those of some tables at the source.
-type Definitions map[scan.Name]*schema.Table
+type Definitions map[lexer.TableName]*schema.Table
 
 // GTIDs returns the transactions that the source has now. It needs Server or Node.
 func (c Config) GTIDs(ctx context.Context) (st instance.State, err error) {
 	if c.Server != nil {
 		return c.Server.GTIDs(ctx)
 	}
-	_, st.Executed, err = c.Node(ctx, scan.Name{})
+	_, st.Executed, err = c.Node(ctx, lexer.TableName{})
 	return st, err
 }
 
@@ -156,7 +156,7 @@ func (b *opened) onServer(ctx context.Context, do func(*wire.Client) error) erro
 
 // define implements undo.Undoer.Define.
 func (b *opened) define(ctx context.Context, _ undo.Account, database, name string) (t *schema.Table, err error) {
-	key := scan.Name{Schema: database, Table: name}
+	key := lexer.TableName{Schema: database, Table: name}
 	switch {
 	case b.Known[key] != nil:
 		return b.Known[key], nil
@@ -175,13 +175,13 @@ func (b *opened) define(ctx context.Context, _ undo.Account, database, name stri
 }
 
 // askNode returns a definition. It keeps those of the table's descendants, which the node sends along.
-func (b *opened) askNode(ctx context.Context, name scan.Name) (*schema.Table, error) {
+func (b *opened) askNode(ctx context.Context, name lexer.TableName) (*schema.Table, error) {
 	tables, _, err := b.Node(ctx, name)
 	if err != nil || len(tables) == 0 {
 		return nil, cmp.Or(err, schema.ErrNotFound)
 	}
 	for _, t := range tables[1:] {
-		if key := (scan.Name{Schema: t.Schema, Table: t.Name}); b.Known[key] == nil {
+		if key := (lexer.TableName{Schema: t.Schema, Table: t.Name}); b.Known[key] == nil {
 			b.Known[key] = t
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"kingbus/internal/base/budget"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
 
@@ -30,9 +30,9 @@ type Client struct {
 	// End is a boundary after which the client gets nothing. File is "" if there is none.
 	End binlog.Position
 	// Tables has the table grants of the account. Without any, the client gets the whole binlog.
-	Tables []scan.Name
+	Tables []lexer.TableName
 	// Harmless is tablefilter.Config.Harmless.
-	Harmless func() []scan.Name
+	Harmless func() []lexer.TableName
 	// Regranted reports whether the account now has other table grants. It may be nil.
 	Regranted func() bool
 	Memory    *budget.Client
