@@ -158,7 +158,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
 	group.Go(func() { m.watchHang(ctx) })
-	group.Go(func() { m.fleet.NoteProgress(ctx) })
+	group.Go(func() { m.fleet.Lag.NoteProgress(ctx, m.fleet.Stream) })
 	group.Go(func() { m.resumeWatch(ctx) })
 	for _, work := range []func(context.Context){
 		m.keepGuarantee, m.noteDrained, m.findEmergencies, m.settleCauses, m.survey, m.watchCommits, m.replaceStalled,

@@ -114,7 +114,7 @@ func (m *Monitor) lostPower(ctx context.Context, source mysqlctl.Server) error {
 	st, err := stateOf(ctx, m.fleet, source)
 	if err == nil && m.fleet.Now().Relaxed(source.UUID).Own {
 		err = m.fleet.Dial.On(ctx, source, func(c mysqlctl.Conn) error {
-			_, err := m.fleet.NoteRestarts(ctx, c, source)
+			_, err := m.fleet.Syncs().NoteRestarts(ctx, c, source)
 			return err
 		})
 	}

@@ -62,7 +62,7 @@ func (m *Monitor) keepSyncs(ctx context.Context) {
 		}
 		for _, s := range now.Managed() {
 			if s.Name != source.Name && !now.Of(s.Name).Unfenced { // the fence needs the old file
-				err = errors.Join(err, m.fleet.SyncBinlogNow(ctx, s))
+				err = errors.Join(err, m.fleet.Syncs().SyncBinlogNow(ctx, s))
 			}
 		}
 		if err != nil {
@@ -95,7 +95,7 @@ func (k *syncsKeeper) keepSource(ctx context.Context, now *roster.Roster, source
 	k.update(source.UUID, func(r *watchReport) { r.Syncs = roster.Clip(why) })
 	switch {
 	case why == "" && !own && linked && due:
-		err := k.fleet.SkipBinlogSync(ctx, source, now.Revision)
+		err := k.fleet.Syncs().SkipBinlogSync(ctx, source, now.Revision)
 		if err == nil {
 			k.cfg.Log.Info("the source no longer syncs its binlog at each commit", "server", source.Name)
 		}
@@ -106,9 +106,9 @@ func (k *syncsKeeper) keepSource(ctx context.Context, now *roster.Roster, source
 	k.next = time.Now().Add(syncsEvery)
 	// A rotation behind a commit that waits would keep a new link out.
 	if !linked || facts.Stalled || time.Now().Before(k.rotateAfter) {
-		return k.fleet.SyncLaterCommits(ctx, source)
+		return k.fleet.Syncs().SyncLaterCommits(ctx, source)
 	}
-	if err := k.fleet.SyncBinlogNow(ctx, source); err != nil {
+	if err := k.fleet.Syncs().SyncBinlogNow(ctx, source); err != nil {
 		k.rotateAfter = time.Now().Add(rotationRetry)
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"kingbus/internal/base/formats"
@@ -39,12 +40,10 @@ func (r Reader) addUsers(ctx context.Context, s mysqlctl.Server, st *instance.St
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*CheckTime)
 	defer cancel()
-	r.fleet.poller.mu.Lock()
-	last := r.fleet.poller.users[s.Address()]
-	r.fleet.poller.mu.Unlock()
+	last := r.fleet.poller.users.get(s)
 	st.Hide(instance.Users, "")
 	_ = r.On(ctx, s, func(c mysqlctl.Conn) error { return last.Add(ctx, c, st, time.Now()) })
-	remember(r.fleet.poller, &r.fleet.poller.users, s, last)
+	r.fleet.poller.users.set(s, last)
 }
 
 // against returns a server as the replacement of a source, as far as accounts go. source is nil for the source itself.
@@ -83,7 +82,7 @@ func (r Reader) rememberShutOut(ctx context.Context, list []Listed, source strin
 		case l.Name == source: // its applications cannot log in, so they cannot be seen
 			found = r.fleet.against(&l, nil).ShutOut()
 		case l.Priority != mysqlctl.Never:
-			found = r.fleet.poller.inUse(r.fleet.against(&l, from).ShutOut(), from)
+			found = r.fleet.poller.clients.inUse(r.fleet.against(&l, from).ShutOut(), from)
 		}
 		if len(found) > 0 {
 			next[l.Name] = found[:min(len(found), maxShutOut)]
@@ -105,27 +104,30 @@ func (r Reader) rememberShutOut(ctx context.Context, list []Listed, source strin
 		func(now *roster.Roster) bool { return now.Idle() == nil })
 }
 
+// clients remembers when the leader has last seen each user in roster.ShutOutKey.
+type clients struct {
+	mu   sync.Mutex
+	seen map[string]time.Time
+}
+
 // inUse removes the applications that a source has not had for clientMemory. A new leader begins to count again.
-func (p *poller) inUse(all []health.Application, source *instance.State) []health.Application {
+func (c *clients) inUse(all []health.Application, source *instance.State) []health.Application {
 	if !source.Knows(instance.Clients) {
 		return all
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.seen == nil {
-		p.seen = map[string]time.Time{}
-	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	// An older time is from an earlier leadership, or of an account that was repaired.
-	maps.DeleteFunc(p.seen, func(_ string, at time.Time) bool { return time.Since(at) > clientMemory+time.Minute })
+	maps.DeleteFunc(c.seen, func(_ string, at time.Time) bool { return time.Since(at) > clientMemory+time.Minute })
 	connected := map[string]bool{}
 	for _, client := range source.Clients {
 		connected[client.User] = true
 	}
 	return slices.DeleteFunc(all, func(a health.Application) bool {
-		if connected[a.User] || p.seen[a.User].IsZero() {
-			p.seen[a.User] = time.Now()
+		if connected[a.User] || c.seen[a.User].IsZero() {
+			c.seen[a.User] = time.Now()
 		}
-		return time.Since(p.seen[a.User]) > clientMemory
+		return time.Since(c.seen[a.User]) > clientMemory
 	})
 }
 

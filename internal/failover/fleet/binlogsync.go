@@ -18,10 +18,11 @@ import (
 // decides when the state holds.
 
 // SkipBinlogSync lets the source skip the sync of its binlog, unless the settings have changed since a revision.
-func (f *Fleet) SkipBinlogSync(ctx context.Context, source mysqlctl.Server, revision uint64) error {
-	return f.Dial.On(ctx, source, func(c mysqlctl.Conn) error {
+func (y Syncs) SkipBinlogSync(ctx context.Context, source mysqlctl.Server, revision uint64) error {
+	return y.fleet.Dial.On(ctx, source, func(c mysqlctl.Conn) error {
 		return c.SkipBinlogSync(ctx, source.UUID, func(started int64, file string) error {
-			return f.Store.AddOwnRelaxed(ctx, revision, roster.Relaxed{UUID: source.UUID, Started: started, File: file})
+			x := roster.Relaxed{UUID: source.UUID, Started: started, File: file}
+			return y.fleet.Store.AddOwnRelaxed(ctx, revision, x)
 		})
 	})
 }
@@ -31,8 +32,8 @@ func (f *Fleet) SkipBinlogSync(ctx context.Context, source mysqlctl.Server, revi
 //
 // A connection ends with its process, so no restart comes between the statements. A later record has a later file
 // because of the rotation, so a caller that was delayed cannot remove it.
-func (f *Fleet) SyncBinlog(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
-	old, runs, err := f.ownProcess(ctx, c, s)
+func (y Syncs) SyncBinlog(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
+	old, runs, err := y.ownProcess(ctx, c, s)
 	if err != nil || !runs {
 		return err
 	}
@@ -51,24 +52,24 @@ func (f *Fleet) SyncBinlog(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Serv
 	if !health.Relaxed(st) { // otherwise, the record goes on for the values of an operator
 		next.Started, next.File = 0, ""
 	}
-	if err := f.Store.SwapRelaxed(ctx, s.Name, old, next); !errors.Is(err, roster.ErrChanged) {
+	if err := y.fleet.Store.SwapRelaxed(ctx, s.Name, old, next); !errors.Is(err, roster.ErrChanged) {
 		return err
 	}
-	return f.SyncBinlog(ctx, c, s) // another node was quicker, and there may be a newer record
+	return y.SyncBinlog(ctx, c, s) // another node was quicker, and there may be a newer record
 }
 
 // SyncBinlogNow is SyncBinlog with a login, which only a server with a record gets.
-func (f *Fleet) SyncBinlogNow(ctx context.Context, s mysqlctl.Server) error {
-	if !f.Now().Relaxed(s.UUID).Own {
+func (y Syncs) SyncBinlogNow(ctx context.Context, s mysqlctl.Server) error {
+	if !y.fleet.Now().Relaxed(s.UUID).Own {
 		return nil
 	}
-	return f.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return f.SyncBinlog(ctx, c, s) })
+	return y.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return y.SyncBinlog(ctx, c, s) })
 }
 
 // SyncLaterCommits is the part of SyncBinlog that waits for no commit. The record of a running process stays.
-func (f *Fleet) SyncLaterCommits(ctx context.Context, s mysqlctl.Server) error {
-	return f.Polling().On(ctx, s, func(c mysqlctl.Conn) error {
-		if _, runs, err := f.ownProcess(ctx, c, s); err != nil || !runs {
+func (y Syncs) SyncLaterCommits(ctx context.Context, s mysqlctl.Server) error {
+	return y.fleet.Polling().On(ctx, s, func(c mysqlctl.Conn) error {
+		if _, runs, err := y.ownProcess(ctx, c, s); err != nil || !runs {
 			return err
 		}
 		return c.SyncBinlog(ctx)
@@ -76,8 +77,8 @@ func (f *Fleet) SyncLaterCommits(ctx context.Context, s mysqlctl.Server) error {
 }
 
 // ownProcess returns the record of a server, and whether SkipBinlogSync has changed its present process.
-func (f *Fleet) ownProcess(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) (roster.Relaxed, bool, error) {
-	x := f.Now().Relaxed(s.UUID)
+func (y Syncs) ownProcess(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) (roster.Relaxed, bool, error) {
+	x := y.fleet.Now().Relaxed(s.UUID)
 	if !x.Own {
 		return x, false, nil
 	}
@@ -85,11 +86,11 @@ func (f *Fleet) ownProcess(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Serv
 		return x, false, err
 	} else if uuid != s.UUID { // an operator has replaced its data, so nothing shows how the process has ended
 		gone := roster.Relaxed{UUID: x.UUID, Crash: crashOf(x, true)}
-		return x, false, f.Store.SwapRelaxed(ctx, s.Name, x, gone)
+		return x, false, y.fleet.Store.SwapRelaxed(ctx, s.Name, x, gone)
 	}
 	started, err := c.StartTime(ctx)
 	if err == nil && started != x.Started {
-		_, err = f.NoteRestarts(ctx, c, s)
+		_, err = y.NoteRestarts(ctx, c, s)
 	}
 	return x, err == nil && started == x.Started, err
 }

@@ -4,6 +4,5 @@
 // A node has one Fleet. Regular work shares its lasting connections (Fleet.Polling). A command, and a step that
 // changes a server, log in again (Fleet.Asking).
 //
-// The packages that act change a server through Fleet.Change. The only change that this package makes is
-// Fleet.Resync.
+// The packages that act change a server through Fleet.Change. In this package, only Syncs and Rebuilds change one.
 package fleet

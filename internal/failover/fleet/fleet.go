@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
@@ -30,8 +31,12 @@ type Fleet struct {
 	Suspected func(uuid string) health.Suspicion
 	// Filters has the binlog filter that a leader has read from the source. Optional.
 	Filters *source.Filters
+	Lag     *Lag
 
-	poller *poller
+	// Copies of a Fleet share this state. Each copy may have its own Dial, so the state does not refer to a Fleet.
+	poller  *poller
+	syncs   *syncsState
+	errants *errantsState
 	// rehearses means that a source which counts as lost may still write. A replica can then be ahead of
 	// this node.
 	rehearses bool
@@ -39,9 +44,21 @@ type Fleet struct {
 
 // New returns a Fleet.
 func New(s Stream, h Host, dial mysqlctl.Dialer) *Fleet {
-	p := &poller{comparing: make(chan struct{}, mostComparing)}
-	return &Fleet{Store: roster.NewStore(s), Stream: s, Host: h, Dial: dial, poller: p}
+	p := &poller{clients: clients{seen: map[string]time.Time{}}, comparing: make(chan struct{}, mostComparing)}
+	return &Fleet{
+		Store: roster.NewStore(s), Stream: s, Host: h, Dial: dial,
+		Lag: new(Lag), poller: p, syncs: new(syncsState), errants: new(errantsState),
+	}
 }
+
+// Syncs returns the part that deals with commits without a sync.
+func (f *Fleet) Syncs() Syncs { return Syncs{f, f.syncs} }
+
+// Errants returns the part that deals with errant transactions.
+func (f *Fleet) Errants() Errants { return Errants{f, f.errants} }
+
+// Rebuilds returns the part that follows the copies of rebuilds.
+func (f *Fleet) Rebuilds() Rebuilds { return Rebuilds{f} }
 
 // Close closes the lasting connections. A later use opens them again.
 func (f *Fleet) Close() { f.poller.pool.Close() }

@@ -40,7 +40,7 @@ func (f *Fleet) LastState(s mysqlctl.Server) instance.State {
 	stored, known := f.Now().Source.Guarantee(s.UUID)
 	st := instance.Of(last.Variables, s.Maria())
 	st.Version, st.SemiSync = last.Version, st.SemiSync || known && stored.SemiSync || f.Host.Link().SemiSync
-	if !f.poller.lastFilter(s).Restore(&st) {
+	if !f.poller.filters.get(s).Restore(&st) {
 		st.Known |= instance.BinlogFilter // then a replica without a filter is the safe choice
 	}
 	return st
@@ -55,7 +55,7 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 	c.Standing = health.Standing{
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
 		Unverified: f.Now().Of(l.Name).Unverified, Distrust: f.Now().Distrust(l.login, l.seen),
-		Remembered: f.Now().ShutOut[l.Name], Untracked: f.untracked(l.state),
+		Remembered: f.Now().ShutOut[l.Name], Untracked: f.Syncs().untracked(l.state),
 		LeaderCanStart: now.Node.Format >= formats.LeaderStarts, Differences: f.Differing(l.login),
 	}
 	if former, _ := f.Now().Former(l.Name); f.Rejoins() || former.Rewound {
@@ -102,7 +102,7 @@ func (r Reader) replicaCase(ctx context.Context, l *Listed, from origin) health.
 	c.Source, c.Final, c.Surplus = &from.state, from.lost, errant()
 	c.HasEvents, c.MovesScheduler = r.fleet.Now().Source.HasEvents(), r.fleet.MovesScheduler()
 	if !c.Surplus.IsEmpty() && c.Rewinding == "" {
-		verdict, harm := r.harmOf(ctx, l.login, c.Surplus)
+		verdict, harm := r.fleet.Errants().harmOf(ctx, r, l.login, c.Surplus)
 		c.Emptied, c.Harm = verdict.Emptied, cmp.Or(err, harm)
 		if !c.MariaDB() { // its dump begins at a position in each domain
 			c.Scan, l.scan = verdict.Scan, verdict.Scan
@@ -175,10 +175,8 @@ func refusal(l *Listed, from origin, sw roster.Switch) error {
 			(f.ID == health.LockedOut || f.ID == health.NoAccount) && sw.LockOut ||
 			sw.Overrules(f.ID) || f.ID == health.PriorityNever && sw.Promoted
 	})
-	if err := from.Findings.With(
-		health.BlocksSwitchover,
-	).Refusal(); err != nil &&
-		len(own.With(health.BlocksControl)) == 0 {
+	err := from.Findings.With(health.BlocksSwitchover).Refusal()
+	if err != nil && len(own.With(health.BlocksControl)) == 0 {
 		return fmt.Errorf("kingbus cannot replace the present source: %w", err)
 	}
 	return own.Refusal()
@@ -186,3 +184,19 @@ func refusal(l *Listed, from origin, sw roster.Switch) error {
 
 // Alone returns the findings of a server without a comparison with the source.
 func (f *Fleet) Alone(l *Listed) health.Findings { return health.Judge(f.caseOf(l)) }
+
+// Differing returns the reasons for health.RowsDiffer at a server.
+func (f *Fleet) Differing(s mysqlctl.Server) []health.Difference {
+	return f.Now().Differing(s.UUID, mysqlctl.UUIDOf(f.Stream.Status().Source))
+}
+
+// DifferenceFindings returns the findings health.RowsDiffer of all managed servers, without asking them.
+func (f *Fleet) DifferenceFindings() (all health.Findings) {
+	source := mysqlctl.UUIDOf(f.Stream.Status().Source)
+	for _, s := range f.Now().Managed() {
+		for _, d := range f.Differing(s) {
+			all = append(all, d.Finding(s.Name, s.UUID == source, s.Maria()))
+		}
+	}
+	return all
+}

@@ -22,8 +22,8 @@ const (
 	sampleAge   = 48 * time.Hour
 )
 
-// progress remembers what this node had when, and how far the receivers were. The zero value is ready to use.
-type progress struct {
+// Lag remembers what this node had when, and how far the receivers were. The zero value is ready to use.
+type Lag struct {
 	mu      sync.Mutex
 	samples []storedAt      // the oldest comes first
 	idle    map[string]idle // by the name of the server
@@ -41,13 +41,13 @@ type idle struct {
 }
 
 // NoteProgress takes a sample each second, until ctx ends.
-func (f *Fleet) NoteProgress(ctx context.Context) {
+func (p *Lag) NoteProgress(ctx context.Context, s Stream) {
 	for ; ctx.Err() == nil; notify.Pause(ctx, notify.Next(time.Second)) {
-		f.poller.progress.note(f.Stream.Status().Executed, time.Now())
+		p.note(s.Status().Executed, time.Now())
 	}
 }
 
-func (p *progress) note(stored gtid.Set, now time.Time) {
+func (p *Lag) note(stored gtid.Set, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n := len(p.samples); n > 0 && p.samples[n-1].stored.Equal(stored) {
@@ -69,7 +69,7 @@ func (p *progress) note(stored gtid.Set, now time.Time) {
 
 // age returns how long this node has at least had one of some transactions. older means that it had one at its
 // first sample.
-func (p *progress) age(set gtid.Set, now time.Time) (age time.Duration, older bool) {
+func (p *Lag) age(set gtid.Set, now time.Time) (age time.Duration, older bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, s := range p.samples {
@@ -80,8 +80,8 @@ func (p *progress) age(set gtid.Set, now time.Time) (age time.Duration, older bo
 	return 0, false
 }
 
-// starved reports whether the running receiver of a replica has got nothing for StarvedAfter.
-func (p *progress) starved(l Listed, now time.Time) bool {
+// Starved reports whether the running receiver of a replica has got nothing for StarvedAfter.
+func (p *Lag) Starved(l Listed, now time.Time) bool {
 	channel := l.state.Channel
 	missing, err := l.state.Unreceived(l.Lacks)
 	waits, _ := p.age(missing, now)
@@ -106,8 +106,8 @@ func (p *progress) starved(l Listed, now time.Time) bool {
 }
 
 // stale returns why a server that replicates should get no reads, or "". limit is kingbus_replica_max_lag.
-func (p *progress) stale(l Listed, limit time.Duration, now time.Time) string {
-	if p.starved(l, now) {
+func (p *Lag) stale(l Listed, limit time.Duration, now time.Time) string {
+	if p.Starved(l, now) {
 		return "this replica receives nothing"
 	}
 	for _, name := range []string{"offline_mode", "wsrep_reject_queries"} {
@@ -127,6 +127,3 @@ func (p *progress) stale(l Listed, limit time.Duration, now time.Time) string {
 	}
 	return fmt.Sprintf("this replica is %s behind, and replica-max-lag is %s", lag.Round(time.Second/10), limit)
 }
-
-// Starved reports whether the running receiver of a replica has got nothing for StarvedAfter.
-func (f *Fleet) Starved(l Listed) bool { return f.poller.progress.starved(l, time.Now()) }

@@ -28,7 +28,7 @@ func TestStale(t *testing.T) {
 		"its node is down":     {applied: 100, received: 100, second: 100, connecting: true, want: "receives nothing"},
 		"it changes its node":  {applied: 98, received: 98, second: 100, connecting: true, moves: true},
 	} {
-		var p progress
+		var p Lag
 		upTo := func(n int) string { return fmt.Sprintf("%s:1-%d", uuidOne, n+1) }
 		at := func(second time.Duration) time.Time { return time.Unix(0, 0).Add(second * time.Second) }
 		for n := 1; n <= 100; n++ {
@@ -56,7 +56,7 @@ func TestStale(t *testing.T) {
 
 // TestProgressIsBounded: few samples cover a long time, and the lag is too low by at most 1/sampleShare.
 func TestProgressIsBounded(t *testing.T) {
-	var p progress
+	var p Lag
 	const seconds = 10000
 	for n := range int64(seconds) {
 		p.note(gtidSet(t, fmt.Sprintf("%s:1-%d", uuidOne, n+1)), time.Unix(n+1, 0))
@@ -71,7 +71,7 @@ func TestProgressIsBounded(t *testing.T) {
 
 // TestLagInNewHistory: a reused GTID does not have the age of the abandoned transaction.
 func TestLagInNewHistory(t *testing.T) {
-	var p progress
+	var p Lag
 	now := time.Now()
 	p.note(gtidSet(t, uuidOne+":1-100"), now.Add(-time.Hour))
 	p.note(gtidSet(t, uuidOne+":1-50"), now.Add(-time.Minute))
@@ -102,7 +102,7 @@ func TestRefusesReaders(t *testing.T) {
 	} {
 		name, value, _ := strings.Cut(setting, " is ")
 		l := Listed{state: instance.Of(map[string]string{name: value}, false)}
-		if got := new(progress).stale(l, 0, time.Now()); strings.Contains(got, setting) != refuses {
+		if got := new(Lag).stale(l, 0, time.Now()); strings.Contains(got, setting) != refuses {
 			t.Errorf("%s: got %q", setting, got)
 		}
 	}

@@ -111,7 +111,7 @@ func (f *Fleet) List(ctx context.Context) ([]Listed, error) {
 		}
 	}
 	list, err := r.list(ctx, instance.Tables|instance.LockTrial|instance.Installed|instance.Handshake, ofSource)
-	r.noteAllRelaxed(ctx, list) // what an operator has seen is on record
+	f.Syncs().noteAllRelaxed(ctx, r, list) // what an operator has seen is on record
 	r.markFiltered(ctx, list)
 	return list, err
 }
@@ -126,7 +126,7 @@ func (f *Fleet) Roles(ctx context.Context) ([]Listed, error) {
 	list, err := f.Polling().lookAll(ctx, roleParts, roleParts)
 	for i, l := range list {
 		if l.err == nil && !l.Source {
-			list[i].Stale = f.poller.progress.stale(l, f.Host.Variables().ReplicaMaxLag, time.Now())
+			list[i].Stale = f.Lag.stale(l, f.Host.Variables().ReplicaMaxLag, time.Now())
 		}
 	}
 	return list, err

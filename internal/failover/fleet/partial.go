@@ -64,15 +64,3 @@ func StillPartial(ctx context.Context, c mysqlctl.Conn, p roster.Partial) (bool,
 	rebuilt, err := isRebuilt(ctx, c, p.Rebuild)
 	return p.Exists() && !rebuilt, err
 }
-
-// Unmark removes the mark of a rebuilt server. It returns ErrNeedsCopy for one that is still partial.
-func (f *Fleet) Unmark(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
-	p := f.Now().Partial(s.UUID)
-	switch partial, err := StillPartial(ctx, c, p); {
-	case err != nil || p.ID == "":
-		return err
-	case partial:
-		return fmt.Errorf("%w: %s", roster.ErrNeedsCopy, p.Reason().Finding(s.Name).Line())
-	}
-	return f.Store.SwapPartial(ctx, p, roster.Partial{})
-}

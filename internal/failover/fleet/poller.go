@@ -15,23 +15,13 @@ import (
 // time. The regular work of the leader, the console and load balancers share it. A command and a step of a
 // switch log in themselves.
 type poller struct {
-	pool     mysqlctl.Pool
-	progress progress
-	// bookmarks has a *mysqlctl.Bookmark by address.
-	bookmarks sync.Map
-	// late has a lateBinlog by address.
-	late sync.Map
+	pool    mysqlctl.Pool
+	filters byServer[instance.LastFilter]
+	users   byServer[instance.LastUsers]
+	clients clients
+	late    sync.Map // a lateBinlog by address
 	// comparing has a value for each running MissingTables.
 	comparing chan struct{}
-
-	mu      sync.Mutex
-	filters map[string]instance.LastFilter // by address
-	harms   map[string]harm                // by address
-	users   map[string]instance.LastUsers  // by address
-	durable map[string]durable             // by address
-	hung    map[string]time.Time           // when noteRelaxed last timed out, by address
-	// seen is when the leader has last seen each user in roster.ShutOutKey.
-	seen map[string]time.Time
 }
 
 // Reader reads and judges servers for one purpose.
@@ -103,7 +93,7 @@ func (r Reader) add(
 }
 
 func (r Reader) addFilter(ctx context.Context, s mysqlctl.Server, st *instance.State) error {
-	last, now := r.fleet.poller.lastFilter(s), time.Now()
+	last, now := r.fleet.poller.filters.get(s), time.Now()
 	if st.Uptime-time.Second <= now.Sub(last.At) { // it may have restarted since; Uptime has whole seconds
 		last = instance.LastFilter{}
 	}
@@ -112,25 +102,21 @@ func (r Reader) addFilter(ctx context.Context, s mysqlctl.Server, st *instance.S
 	}
 	err := r.add(ctx, s, st, instance.BinlogFilter, r.filterTime)
 	last.Note(*st, now)
-	remember(r.fleet.poller, &r.fleet.poller.filters, s, last)
+	r.fleet.poller.filters.set(s, last)
 	if err != nil && r.filterTime == 0 {
 		return fmt.Errorf("read the binlog filter: %w. %s", err, ForceAdvice)
 	}
 	return nil
 }
 
-func (p *poller) lastFilter(s mysqlctl.Server) instance.LastFilter {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.filters[s.Address()]
-}
+// byServer has a value for the address of each server. The zero value is ready to use.
+type byServer[T any] struct{ values sync.Map }
 
-// remember stores a value in one of the maps of a poller.
-func remember[T any](p *poller, in *map[string]T, s mysqlctl.Server, value T) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if *in == nil {
-		*in = map[string]T{}
-	}
-	(*in)[s.Address()] = value
+func (m *byServer[T]) set(s mysqlctl.Server, value T) { m.values.Store(s.Address(), value) }
+
+// get returns the zero value for an unknown server.
+func (m *byServer[T]) get(s mysqlctl.Server) T {
+	stored, _ := m.values.Load(s.Address())
+	value, _ := stored.(T)
+	return value
 }

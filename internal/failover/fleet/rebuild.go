@@ -2,6 +2,8 @@ package fleet
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
@@ -12,6 +14,9 @@ import (
 // A rebuild ends the records that distrust a server, but only with evidence that the copy has arrived: after CLONE,
 // the server has restarted, and has the donor's transactions without their binlog. A server that has them so from an
 // earlier copy would look the same after a mere restart. The number of its binlog files tells both apart.
+
+// Rebuilds notes a copy in the records of its server, and ends them when it has arrived. Its state is in the roster.
+type Rebuilds struct{ fleet *Fleet }
 
 // hasCopy reports whether a server has got the copy of a rebuild. started is the start of its present process.
 func hasCopy(ctx context.Context, c mysqlctl.Conn, r roster.Rebuild, started int64) (bool, error) {
@@ -38,9 +43,8 @@ func isRebuilt(ctx context.Context, c mysqlctl.Conn, r roster.Rebuild) (bool, er
 	return hasCopy(ctx, c, r, started)
 }
 
-// nextRebuild returns what a record must say before a copy begins. It keeps a copy that
-// may be running, and one that has arrived.
-func (f *Fleet) nextRebuild(
+// nextRebuild returns what a record must say before a copy begins. It keeps a copy that may be running or has arrived.
+func (b Rebuilds) nextRebuild(
 	ctx context.Context, c mysqlctl.Conn, old roster.Rebuild, copied gtid.Set,
 ) (roster.Rebuild, error) {
 	started, err := c.StartTime(ctx)
@@ -51,54 +55,142 @@ func (f *Fleet) nextRebuild(
 		return old, err
 	}
 	next := roster.Rebuild{Copy: copied.Line(), CopyStarted: started}
-	if f.Stream.Status().Node.Format >= formats.CopyFiles {
+	if b.fleet.Stream.Status().Node.Format >= formats.CopyFiles {
 		next.CopyFiles, err = c.FilesSinceCopy(ctx, copied)
 	}
 	return next, err
 }
 
 // NoteCopy adds a rebuild to the records of its server, if that has any. copied are the transactions of the donor.
-func (f *Fleet) NoteCopy(ctx context.Context, s, donor mysqlctl.Server, copied gtid.Set) error {
-	return f.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
-		if err := f.noteRelaxed(ctx, c, s, &copied); err != nil {
+func (b Rebuilds) NoteCopy(ctx context.Context, s, donor mysqlctl.Server, copied gtid.Set) error {
+	return b.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
+		if err := b.fleet.Syncs().noteRelaxed(ctx, c, s, &copied); err != nil {
 			return err
 		}
-		if err := f.unsyncedCopy(ctx, c, s, copied); err != nil {
+		if err := b.unsyncedCopy(ctx, c, s, copied); err != nil {
 			return err
 		}
-		if err := f.differenceCopy(ctx, c, s, donor, copied); err != nil {
+		if err := b.differenceCopy(ctx, c, s, donor, copied); err != nil {
 			return err
 		}
-		if err := f.filteredCopy(ctx, c, s, copied); err != nil {
+		if err := b.filteredCopy(ctx, c, s, copied); err != nil {
 			return err
 		}
-		return f.partialCopy(ctx, c, s, copied)
+		return b.partialCopy(ctx, c, s, copied)
 	})
 }
 
-func (f *Fleet) unsyncedCopy(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, copied gtid.Set) (err error) {
-	old, found := f.Now().Unsynced(s.UUID)
+func (b Rebuilds) unsyncedCopy(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, copied gtid.Set) (err error) {
+	old, found := b.fleet.Now().Unsynced(s.UUID)
 	if !found {
 		return nil
 	}
 	u := old
-	if u.Rebuild, err = f.nextRebuild(ctx, c, old.Rebuild, copied); err != nil || u == old {
+	if u.Rebuild, err = b.nextRebuild(ctx, c, old.Rebuild, copied); err != nil || u == old {
 		return err
 	}
-	return f.Store.SwapUnsynced(ctx, old, u)
+	return b.fleet.Store.SwapUnsynced(ctx, old, u)
 }
 
-func (f *Fleet) partialCopy(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, copied gtid.Set) (err error) {
-	old := f.Now().Partial(s.UUID)
+func (b Rebuilds) partialCopy(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, copied gtid.Set) (err error) {
+	old := b.fleet.Now().Partial(s.UUID)
 	if !old.Exists() {
 		return nil
 	}
 	p := old
-	if p.Rebuild, err = f.nextRebuild(ctx, c, old.Rebuild, copied); err != nil || p == old {
+	if p.Rebuild, err = b.nextRebuild(ctx, c, old.Rebuild, copied); err != nil || p == old {
 		return err
 	}
 	if _, err = c.Exec(ctx, "STOP REPLICA"); err != nil { // its next dump would replace the mark
 		return err
 	}
-	return f.Store.SwapPartial(ctx, old, p)
+	return b.fleet.Store.SwapPartial(ctx, old, p)
+}
+
+// Unmark removes the mark of a rebuilt server. It returns ErrNeedsCopy for one that is still partial.
+func (b Rebuilds) Unmark(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
+	p := b.fleet.Now().Partial(s.UUID)
+	switch partial, err := StillPartial(ctx, c, p); {
+	case err != nil || p.ID == "":
+		return err
+	case partial:
+		return fmt.Errorf("%w: %s", roster.ErrNeedsCopy, p.Reason().Finding(s.Name).Line())
+	}
+	return b.fleet.Store.SwapPartial(ctx, p, roster.Partial{})
+}
+
+func (b Rebuilds) filteredCopy(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, copied gtid.Set) (err error) {
+	old := b.fleet.Now().Filtered(s.UUID)
+	if !old.Exists() {
+		return nil
+	}
+	x := old
+	if x.Rebuild, err = b.nextRebuild(ctx, c, old.Rebuild, copied); err != nil || x == old {
+		return err
+	}
+	return b.fleet.Store.SwapFiltered(ctx, old.UUID, old, x)
+}
+
+// UnmarkFiltered removes the mark of a server that has got the copy of a rebuild.
+func (b Rebuilds) UnmarkFiltered(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
+	old := b.fleet.Now().Filtered(s.UUID)
+	if rebuilt, err := isRebuilt(ctx, c, old.Rebuild); !rebuilt {
+		return err
+	}
+	if err := b.fleet.Store.SwapFiltered(ctx, old.UUID, old, roster.Filtered{}); !errors.Is(err, roster.ErrChanged) {
+		return err
+	}
+	return nil // the leader was quicker, and has found a filter again
+}
+
+// endsDifference reports whether a copy ends a difference of its recipient. The server with the finding may get it
+// from any donor, whose own doubts it then inherits. The other server must get it from that one, as the source.
+func endsDifference(d roster.Difference, to, donor, source string) bool {
+	return d.UUID == to || d.UUID == donor && donor == source
+}
+
+// differenceCopy adds a rebuild to the differences that it will end.
+func (b Rebuilds) differenceCopy(
+	ctx context.Context, c mysqlctl.Conn, s, donor mysqlctl.Server, copied gtid.Set,
+) (err error) {
+	for _, old := range b.fleet.Now().Differences(s.UUID) {
+		d := old
+		switch {
+		case endsDifference(d, s.UUID, donor.UUID, mysqlctl.UUIDOf(b.fleet.Stream.Status().Source)):
+			if d.Recipient != s.UUID {
+				d.Recipient, d.Rebuild = s.UUID, roster.Rebuild{}
+			}
+			if d.Rebuild, err = b.nextRebuild(ctx, c, d.Rebuild, copied); err != nil {
+				return err
+			}
+		case d.Recipient == s.UUID: // an earlier attempt had another donor
+			d.Recipient, d.Rebuild = "", roster.Rebuild{}
+		}
+		if err := b.fleet.Store.SwapDifference(ctx, old, d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// EndDifferences removes the differences that a rebuild of a server has ended. No copy may be running.
+func (b Rebuilds) EndDifferences(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
+	for _, d := range b.fleet.Now().Differences(s.UUID) {
+		if d.Recipient != s.UUID {
+			continue
+		}
+		arrived, err := isRebuilt(ctx, c, d.Rebuild)
+		if err != nil {
+			return err
+		}
+		var rest roster.Difference
+		if !arrived { // once its binlog has expired, a restart would look like that copy
+			rest = d
+			rest.Recipient, rest.Rebuild = "", roster.Rebuild{}
+		}
+		if err := b.fleet.Store.SwapDifference(ctx, d, rest); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -19,28 +19,36 @@ import (
 // This file keeps roster.Relaxed. The record and the server's binlog files together show each crash, so a judgement
 // does not depend on who was watching. Storing the result only protects it from a purge.
 
+// Syncs keeps the records of servers that do not sync each commit, and makes these servers durable again.
+type Syncs struct {
+	fleet *Fleet
+	*syncsState
+}
+
+type syncsState struct {
+	durable byServer[durable]
+	hung    byServer[time.Time] // when noteRelaxed has last timed out
+}
+
 // untracked returns why the cluster keeps no record of a server's relaxed syncs, or "".
-func (f *Fleet) untracked(st instance.State) string {
+func (y Syncs) untracked(st instance.State) string {
 	switch {
-	case f.Stream.Status().Node.Format < formats.RelaxedSyncs:
+	case y.fleet.Stream.Status().Node.Format < formats.RelaxedSyncs:
 		return "the cluster still has the data format of an older kingbus: " + formats.Finish
 	case st.Variables["log_bin"] == "OFF":
 		return "the server has no binlog"
 	case st.Variables["wsrep_on"] == "ON":
 		return "it leaves the recovery of a member to Galera"
-	case st.MariaDB() && len(f.Now().WithUUID(st.UUID)) > 1:
+	case st.MariaDB() && len(y.fleet.Now().WithUUID(st.UUID)) > 1:
 		return "another managed server has the same server_id"
 	}
 	return ""
 }
 
 // afterRestarts returns a record with what has happened to its server since, and the start of the present process.
-func afterRestarts(
-	ctx context.Context,
-	c mysqlctl.Conn,
-	x roster.Relaxed,
-) (_ roster.Relaxed, started int64, err error) {
-	if started, err = c.StartTime(ctx); err != nil {
+func afterRestarts(ctx context.Context, c mysqlctl.Conn, x roster.Relaxed) (roster.Relaxed, int64, error) {
+	started, err := c.StartTime(ctx)
+	if err != nil {
 		return x, 0, err
 	}
 	rebuilt, err := hasCopy(ctx, c, x.Rebuild, started)
@@ -90,40 +98,40 @@ func (r Reader) relaxedCrash(ctx context.Context, s mysqlctl.Server, uuid string
 }
 
 // NoteRestarts stores what has happened to a server with a record, and returns its crash.
-func (f *Fleet) NoteRestarts(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) (health.RelaxedCrash, error) {
-	x := f.Now().Relaxed(s.UUID)
+func (y Syncs) NoteRestarts(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) (health.RelaxedCrash, error) {
+	x := y.fleet.Now().Relaxed(s.UUID)
 	if !x.Exists() {
 		return x.Crash, nil
 	}
 	if next, _, err := afterRestarts(ctx, c, x); err != nil || next == x {
 		return x.Crash, err
 	}
-	err := f.noteRelaxed(ctx, c, s, nil)
-	return f.Now().Relaxed(s.UUID).Crash, err
+	err := y.noteRelaxed(ctx, c, s, nil)
+	return y.fleet.Now().Relaxed(s.UUID).Crash, err
 }
 
 // AroundReset calls a function that removes the binlog files of a server. It saves what they show before that, and
 // records the new file afterwards.
-func (f *Fleet) AroundReset(ctx context.Context, s mysqlctl.Server, reset func() error) error {
-	if !f.Now().Relaxed(s.UUID).Exists() {
+func (y Syncs) AroundReset(ctx context.Context, s mysqlctl.Server, reset func() error) error {
+	if !y.fleet.Now().Relaxed(s.UUID).Exists() {
 		return reset()
 	}
-	note := func(c mysqlctl.Conn) error { return f.noteRelaxed(ctx, c, s, nil) }
-	if err := f.Dial.On(ctx, s, note); err != nil {
+	note := func(c mysqlctl.Conn) error { return y.noteRelaxed(ctx, c, s, nil) }
+	if err := y.fleet.Dial.On(ctx, s, note); err != nil {
 		return err
 	}
-	defer func() { _ = f.Dial.On(ctx, s, note) }() // the next survey tries again
+	defer func() { _ = y.fleet.Dial.On(ctx, s, note) }() // the next survey tries again
 	return reset()
 }
 
 // noteRelaxed updates the record of a server. copied is nil, or has the transactions of a rebuild that begins.
 // A connection ends with its process, so no restart comes between the statements.
-func (f *Fleet) noteRelaxed(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, copied *gtid.Set) error {
-	before := f.Now()
+func (y Syncs) noteRelaxed(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server, copied *gtid.Set) error {
+	before := y.fleet.Now()
 	st, err := instance.Need(ctx, c, instance.Settings|instance.GTIDs)
 	old := before.Relaxed(st.UUID)
-	own := before.SkipsSyncs(st.UUID) || f.Now().SkipsSyncs(st.UUID)
-	relaxed := health.Relaxed(st) && !own && f.untracked(st) == ""
+	own := before.SkipsSyncs(st.UUID) || y.fleet.Now().SkipsSyncs(st.UUID)
+	relaxed := health.Relaxed(st) && !own && y.untracked(st) == ""
 	if err != nil || !relaxed && !old.Exists() {
 		return err
 	}
@@ -131,8 +139,8 @@ func (f *Fleet) noteRelaxed(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Ser
 	if err != nil {
 		return err
 	}
-	link := StoredIn(f.Stream.Status())
-	switch synced := f.poller.synced(s, st, started); {
+	link := StoredIn(y.fleet.Stream.Status())
+	switch synced := y.synced(s, st, started); {
 	case !relaxed && !x.Own && (synced || x.Started == 0):
 		x.Started, x.File = 0, ""
 	case x.Started == 0 || link.UUID != st.UUID || link.File != x.File: // at the source, this can wait for a commit
@@ -151,28 +159,25 @@ func (f *Fleet) noteRelaxed(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Ser
 	if x == old {
 		return nil
 	}
-	if err := f.Store.SwapRelaxed(ctx, s.Name, old, x); !errors.Is(err, roster.ErrChanged) {
+	if err := y.fleet.Store.SwapRelaxed(ctx, s.Name, old, x); !errors.Is(err, roster.ErrChanged) {
 		return err
 	}
-	return f.noteRelaxed(ctx, c, s, copied) // another node was quicker
+	return y.noteRelaxed(ctx, c, s, copied) // another node was quicker
 }
 
 // noteAllRelaxed calls noteRelaxed for the servers that need it. A later call repeats what fails.
-func (r Reader) noteAllRelaxed(ctx context.Context, list []Listed) {
-	f, p := r.fleet, r.fleet.poller
+func (y Syncs) noteAllRelaxed(ctx context.Context, r Reader, list []Listed) {
 	ctx, cancel := context.WithTimeout(ctx, CheckTime)
 	defer cancel()
 	each(list, func(l *Listed) {
-		p.mu.Lock()
-		hung := r.regular && time.Since(p.hung[l.Address()]) < time.Minute // each query that hangs keeps a connection
-		p.mu.Unlock()
-		relaxed := health.Relaxed(l.state) && f.untracked(l.state) == ""
-		if l.err != nil || hung || !relaxed && !f.Now().Relaxed(l.state.UUID).Exists() {
+		hung := r.regular && time.Since(y.hung.get(l.Server)) < time.Minute // each query that hangs keeps a connection
+		relaxed := health.Relaxed(l.state) && y.untracked(l.state) == ""
+		if l.err != nil || hung || !relaxed && !y.fleet.Now().Relaxed(l.state.UUID).Exists() {
 			return
 		}
-		err := r.On(ctx, l.login, func(c mysqlctl.Conn) error { return f.noteRelaxed(ctx, c, l.login, nil) })
+		err := r.On(ctx, l.login, func(c mysqlctl.Conn) error { return y.noteRelaxed(ctx, c, l.login, nil) })
 		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			remember(p, &p.hung, l.login, time.Now())
+			y.hung.set(l.login, time.Now())
 		}
 	})
 }
@@ -189,16 +194,14 @@ const writeBackTime = time.Minute
 
 // synced reports whether the commits from a time with relaxed syncs have reached the disk. Restoring the values syncs
 // nothing. But InnoDB syncs regularly, and the next commit or the kernel syncs the binlog.
-func (p *poller) synced(s mysqlctl.Server, st instance.State, started int64) bool {
-	p.mu.Lock()
-	first := p.durable[s.Address()]
-	p.mu.Unlock()
+func (y Syncs) synced(s mysqlctl.Server, st instance.State, started int64) bool {
+	first := y.durable.get(s)
 	switch {
 	case health.Relaxed(st):
-		remember(p, &p.durable, s, durable{})
+		y.durable.set(s, durable{})
 		return false
 	case first.started != started:
-		remember(p, &p.durable, s, durable{started, time.Now(), st.Executed})
+		y.durable.set(s, durable{started, time.Now(), st.Executed})
 		return false
 	}
 	seconds, _ := strconv.Atoi(st.Variables["innodb_flush_log_at_timeout"]) // 1 is the default
@@ -209,6 +212,6 @@ func (p *poller) synced(s mysqlctl.Server, st instance.State, started int64) boo
 	if time.Since(first.at) < wait {
 		return false
 	}
-	remember(p, &p.durable, s, durable{})
+	y.durable.set(s, durable{})
 	return true
 }

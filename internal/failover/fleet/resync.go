@@ -52,8 +52,8 @@ func (r Reader) CrashOf(ctx context.Context, server mysqlctl.Server) (id string,
 
 // Resync makes the commits of a server with a record durable, and removes the record. It returns ErrNeedsCopy if
 // the server has restarted. A connection ends with its process, so no restart comes between the statements.
-func (f *Fleet) Resync(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Server) error {
-	u, found := f.Now().Unsynced(server.UUID)
+func (y Syncs) Resync(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Server) error {
+	u, found := y.fleet.Now().Unsynced(server.UUID)
 	if !found {
 		return nil
 	}
@@ -68,16 +68,16 @@ func (f *Fleet) Resync(ctx context.Context, c mysqlctl.Conn, server mysqlctl.Ser
 			return err
 		}
 	}
-	if err := f.Store.SwapUnsynced(ctx, u, roster.Unsynced{}); !errors.Is(err, roster.ErrChanged) {
+	if err := y.fleet.Store.SwapUnsynced(ctx, u, roster.Unsynced{}); !errors.Is(err, roster.ErrChanged) {
 		return err
 	}
-	return f.Resync(ctx, c, server) // another node was quicker, and there may be a newer record
+	return y.Resync(ctx, c, server) // another node was quicker, and there may be a newer record
 }
 
 // ResyncNow is Resync with a login, which only a server with a record gets.
-func (f *Fleet) ResyncNow(ctx context.Context, s mysqlctl.Server) error {
-	if !f.Now().SkipsSyncs(s.UUID) {
+func (y Syncs) ResyncNow(ctx context.Context, s mysqlctl.Server) error {
+	if !y.fleet.Now().SkipsSyncs(s.UUID) {
 		return nil
 	}
-	return f.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return f.Resync(ctx, c, s) })
+	return y.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return y.Resync(ctx, c, s) })
 }

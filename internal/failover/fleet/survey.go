@@ -35,7 +35,7 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 	list, _ := r.lookAll(ctx, ofSource, replicaParts) // the leader logs the error
 	r.judgeAll(ctx, list)
 	r.markFiltered(ctx, list)
-	r.noteAllRelaxed(ctx, list)
+	f.Syncs().noteAllRelaxed(ctx, r, list)
 	_ = r.rememberShutOut(ctx, list, source.Name) // the next survey tries again
 	var replicas []Listed
 	var hindered health.Findings

@@ -47,7 +47,7 @@ func (a *Automatic) archiveReady() error {
 // copyErrant writes errant transactions as a binlog file.
 func (a *Automatic) copyErrant(ctx context.Context, s mysqlctl.Server, errant gtid.Set, to io.Writer) error {
 	return a.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
-		return a.fleet.AtErrant(c, s).CopyTransactions(ctx, errant, to)
+		return a.fleet.Errants().At(c, s).CopyTransactions(ctx, errant, to)
 	})
 }
 

@@ -155,7 +155,7 @@ func (j *Rejoiner) AttachServer(
 			return cmp.Or(err, roster.CopyAdvice(server.Name, false, ErrCrashed))
 		}
 		surplus := st.Errant(stored)
-		if !surplus.IsEmpty() && !keepsErrant(ctx, j.fleet.AtErrant(c, server), st, stored) {
+		if !surplus.IsEmpty() && !keepsErrant(ctx, j.fleet.Errants().At(c, server), st, stored) {
 			return errSurplus(server.Name, c.MariaDB(), surplus, now().Histories)
 		}
 		if !asked {
@@ -163,16 +163,16 @@ func (j *Rejoiner) AttachServer(
 				return err
 			}
 		}
-		if err := j.fleet.Resync(ctx, c, server); err != nil {
+		if err := j.fleet.Syncs().Resync(ctx, c, server); err != nil {
 			return err
 		}
-		if err := j.fleet.Unmark(ctx, c, server); err != nil {
+		if err := j.fleet.Rebuilds().Unmark(ctx, c, server); err != nil {
 			return err
 		}
-		if err := j.fleet.EndDifferences(ctx, c, server); err != nil {
+		if err := j.fleet.Rebuilds().EndDifferences(ctx, c, server); err != nil {
 			return err
 		}
-		if err := j.fleet.UnmarkFiltered(ctx, c, server); err != nil {
+		if err := j.fleet.Rebuilds().UnmarkFiltered(ctx, c, server); err != nil {
 			return err
 		}
 		if refusal := roster.RewoundIn(now(), st.Executed); refusal != nil {

@@ -114,7 +114,7 @@ func (j *Rejoiner) DryRebuild(ctx context.Context, name string, force bool) (Reb
 			savable, err = j.readable(ctx, c, p.state.UUID, savable)
 		}
 		if err == nil {
-			err = j.fleet.AtErrant(c, s).CopyTransactions(ctx, savable, io.Discard)
+			err = j.fleet.Errants().At(c, s).CopyTransactions(ctx, savable, io.Discard)
 		}
 		if err != nil && !errors.Is(err, mysqlctl.ErrTorn) {
 			return fmt.Errorf("its errant transactions cannot be saved: %w", err)

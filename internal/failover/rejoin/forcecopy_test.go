@@ -25,7 +25,7 @@ func TestForceCopyEvidence(t *testing.T) {
 		s.must(errOf(s.rejoiner.ForceCopy(t.Context(), "db2", gtid.Set{}, *plan.Baseline)))
 
 		with(answers("AS started", "started|200"), answers("SHOW BINARY LOGS", files))(s)
-		crash, err := s.fleet.NoteRestarts(t.Context(), s.conn(), s.two.login)
+		crash, err := s.fleet.Syncs().NoteRestarts(t.Context(), s.conn(), s.two.login)
 		s.must(err)
 		s.two.changes = nil
 		if copied { // the mock cannot become a replica
@@ -62,11 +62,11 @@ func TestRestartIsNoCopy(t *testing.T) {
 			s := newSite(t)
 			with(answers("AS purged", "purged|"+shared), answers("SHOW BINARY LOGS", before))(s)
 			s.put(key, record)
-			s.must(s.fleet.NoteCopy(t.Context(), s.two.login, s.one.login, s.set(shared)))
+			s.must(s.fleet.Rebuilds().NoteCopy(t.Context(), s.two.login, s.one.login, s.set(shared)))
 
 			with(answers("AS started", "started|200"), answers("SHOW BINARY LOGS", after))(s)
-			err := errors.Join(
-				s.fleet.Resync(t.Context(), s.conn(), s.two.login), s.fleet.Unmark(t.Context(), s.conn(), s.two.login))
+			err := errors.Join(s.fleet.Syncs().Resync(t.Context(), s.conn(), s.two.login),
+				s.fleet.Rebuilds().Unmark(t.Context(), s.conn(), s.two.login))
 			if errors.Is(err, roster.ErrNeedsCopy) != stays || (s.fleet.Now().Values[key] != nil) != stays {
 				t.Errorf("%s, with %s: got %v, and %s", key, after, err, s.fleet.Now().Values[key])
 			}

@@ -25,13 +25,13 @@ func (j *Rejoiner) hasCrashed(ctx context.Context, c mysqlctl.Conn, s mysqlctl.S
 	if !j.fleet.Now().Relaxed(s.UUID).ByKingbus() {
 		return false, nil
 	}
-	if err := j.fleet.SyncBinlog(ctx, c, s); err != nil {
+	if err := j.fleet.Syncs().SyncBinlog(ctx, c, s); err != nil {
 		return false, err
 	}
 	if uuid, err := c.UUID(ctx); err != nil || uuid != s.UUID { // a restored backup has a new one
 		return false, err
 	}
-	crash, err := j.fleet.NoteRestarts(ctx, c, s) // a copy may have ended it
+	crash, err := j.fleet.Syncs().NoteRestarts(ctx, c, s) // a copy may have ended it
 	return crash.Own(), err
 }
 

@@ -100,7 +100,7 @@ func (j *Rejoiner) startCopy(ctx context.Context, p copyPlan, allowed func(conte
 	if err := j.rememberDelay(ctx, p); err != nil {
 		return Rebuild{}, err
 	}
-	if err := j.fleet.NoteCopy(ctx, p.to, p.donor, p.copied); err != nil {
+	if err := j.fleet.Rebuilds().NoteCopy(ctx, p.to, p.donor, p.copied); err != nil {
 		return Rebuild{}, err
 	}
 	r, s, donor := p.Rebuild, p.to, p.donor

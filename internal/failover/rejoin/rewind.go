@@ -167,7 +167,7 @@ func (j *Rejoiner) draftRewind(ctx context.Context, s mysqlctl.Server) (d draft,
 		case errant.IsEmpty():
 			return nil
 		}
-		return j.fleet.AtErrant(c, s).CopyTransactions(ctx, errant, &file)
+		return j.fleet.Errants().At(c, s).CopyTransactions(ctx, errant, &file)
 	})
 	if err != nil || errant.IsEmpty() {
 		return d, err

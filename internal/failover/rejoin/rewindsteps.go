@@ -55,7 +55,7 @@ func (j *Rejoiner) changeRewound(
 	case st.UUID != w.UUID:
 		return &mysqlctl.RewindRefusal{Why: "another server answers at its address"}
 	case w.Step == roster.RewindReset:
-		return j.fleet.AroundReset(ctx, s, func() error { return j.rewinder.Reset(ctx, s, w.Plan, allowed) })
+		return j.fleet.Syncs().AroundReset(ctx, s, func() error { return j.rewinder.Reset(ctx, s, w.Plan, allowed) })
 	}
 	file, err := j.fleet.Store.Saved(w.ID)
 	if err != nil { // after a recovery from the archive

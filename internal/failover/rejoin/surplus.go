@@ -67,7 +67,7 @@ func (j *Rejoiner) WriteSurplus(ctx context.Context, name string, w io.Writer) e
 		return err
 	}
 	err = j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
-		return j.fleet.AtErrant(c, s).CopyTransactions(ctx, surplus, w)
+		return j.fleet.Errants().At(c, s).CopyTransactions(ctx, surplus, w)
 	})
 	if errors.Is(err, mysqlctl.ErrTorn) { // the file is complete
 		return nil
@@ -80,7 +80,8 @@ func (j *Rejoiner) harmless(ctx context.Context, s mysqlctl.Server) (harmless bo
 	err = j.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		st, now, err := j.compare(ctx, c)
 		stored := now.WithImported()
-		harmless = err == nil && !st.Errant(stored).IsEmpty() && keepsErrant(ctx, j.fleet.AtErrant(c, s), st, stored)
+		harmless = err == nil && !st.Errant(stored).IsEmpty() &&
+			keepsErrant(ctx, j.fleet.Errants().At(c, s), st, stored)
 		return err
 	})
 	return harmless, err

@@ -78,7 +78,7 @@ func (r *Runner) check(ctx context.Context, sw *roster.Switch, now *roster.Roste
 		err = r.awaitMoment(ctx, sw, old, from, to)
 	}
 	if err == nil && !sw.Failover { // as a replica, it must be durable
-		err = r.fleet.SyncBinlogNow(ctx, from)
+		err = r.fleet.Syncs().SyncBinlogNow(ctx, from)
 	}
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func (r *Runner) awaitCandidate(ctx context.Context, sw *roster.Switch, candidat
 	} else if err == nil {
 		r.report(sw, new(uint64), nil)
 		r.dropPartial(ctx, sw, candidate)
-		_ = r.fleet.ResyncNow(ctx, to) // this shortens the time without syncs; promote insists on it
+		_ = r.fleet.Syncs().ResyncNow(ctx, to) // this shortens the time without syncs; promote insists on it
 	}
 	return cmp.Or(obsolete(), err)
 }

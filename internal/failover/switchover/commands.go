@@ -75,11 +75,11 @@ func (m *Commands) Remove(ctx context.Context, name string) error {
 	if err := m.fleet.Store.RemoveServer(ctx, name); err != nil {
 		return err
 	}
-	if err := m.fleet.ResyncNow(ctx, s); err != nil && !errors.Is(err, roster.ErrNeedsCopy) {
+	if err := m.fleet.Syncs().ResyncNow(ctx, s); err != nil && !errors.Is(err, roster.ErrNeedsCopy) {
 		return fmt.Errorf("%s is no longer managed, but may still skip syncs: set sync_binlog and "+
 			"innodb_flush_log_at_trx_commit to 1 there: %w", name, err)
 	}
-	unsynced := m.fleet.SyncBinlogNow(ctx, s) // a former source may be gone for good
+	unsynced := m.fleet.Syncs().SyncBinlogNow(ctx, s) // a former source may be gone for good
 	if err != nil || m.fleet.Replaced(name) ||
 		!strings.EqualFold(s.UUID, mysqlctl.UUIDOf(m.fleet.Stream.Status().Source)) {
 		return nil //nolint:nilerr // this node did not know the server yet

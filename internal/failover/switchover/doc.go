@@ -29,5 +29,5 @@
 // (mysqlctl.Conn.Claim), and resume.go repeats a reversal that has failed.
 //
 // The new server of a failover may skip syncs while it catches up. The settings record that first. No
-// server with such a record is promoted before the same process has synced its logs (fleet.Fleet.Resync).
+// server with such a record is promoted before the same process has synced its logs (fleet.Syncs.Resync).
 package switchover

@@ -26,7 +26,7 @@ func (u *upkeep) injectEmpty(ctx context.Context, revision uint64) bool {
 		u.others.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, injectTime)
 			defer cancel()
-			list := u.fleet.Injectable(ctx, source, replica, injectMost)
+			list := u.fleet.Errants().Injectable(ctx, source, replica, injectMost)
 			if len(list) == 0 || u.unchanged(revision)(ctx) != nil {
 				return
 			}

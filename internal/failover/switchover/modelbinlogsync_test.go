@@ -218,7 +218,7 @@ func TestModelUnmanagedSkipsSync(t *testing.T) {
 		time.Sleep(decideTime)
 		w.expect(err == nil && f.Now().Relaxed(source.UUID).Own, "the record has ended: %v", err)
 		w.expect(!semirole.Cluster{Fleet: f}.OwnSyncs(), "the record hides the finding")
-		w.expect(f.SyncBinlogNow(ctx, source.Server) == nil, "the record stays")
+		w.expect(f.Syncs().SyncBinlogNow(ctx, source.Server) == nil, "the record stays")
 	})
 }
 

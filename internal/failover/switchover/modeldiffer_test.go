@@ -108,7 +108,7 @@ func (w *world) differingIsRebuilt(ctx context.Context, source *machine) {
 	}{{source, false, true}, {third, true, true}, {source, true, false}} {
 		var copied gtid.Set
 		w.locked(func() { copied = former.executed })
-		w.expect(m.NoteCopy(ctx, former.Server, tc.donor.Server, copied) == nil, "the copy is not noted")
+		w.expect(m.Rebuilds().NoteCopy(ctx, former.Server, tc.donor.Server, copied) == nil, "the copy is not noted")
 		w.locked(func() {
 			restartNormally(former)
 			former.purged, former.cloned = tc.arrives, tc.arrives

@@ -149,7 +149,7 @@ func (w *world) relaxedIsCopied(ctx context.Context, source *machine) {
 	for _, succeeds := range []bool{false, true} {
 		var copied gtid.Set
 		w.locked(func() { copied = m.executed })
-		err := w.others()[0].parts().NoteCopy(ctx, m.Server, source.Server, copied)
+		err := w.others()[0].parts().Rebuilds().NoteCopy(ctx, m.Server, source.Server, copied)
 		w.locked(func() {
 			restartNormally(m)
 			m.purged, m.cloned = succeeds, succeeds

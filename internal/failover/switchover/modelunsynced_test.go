@@ -107,7 +107,7 @@ func (w *world) crashedIsCopied(ctx context.Context, source *machine) {
 	to := w.crashed(source)
 	var copied gtid.Set
 	w.locked(func() { copied = source.executed })
-	err := w.leader.parts().NoteCopy(ctx, to.Server, source.Server, copied)
+	err := w.leader.parts().Rebuilds().NoteCopy(ctx, to.Server, source.Server, copied)
 	w.expect(err == nil, "%v", err)
 	time.Sleep(decideTime)
 	w.expect(roster.Read(w.leader.Settings()).SkipsSyncs(to.UUID), "the record ends before the copy")

@@ -116,7 +116,7 @@ func (u *upkeep) moveMaria(ctx context.Context, s mysqlctl.Server, last *steered
 		return l.Err()
 	}
 	lost := !l.Read().Channel.Connected() && l.Read().Channel["Last_IO_Error"] != ""
-	starved := u.fleet.Starved(l)
+	starved := u.fleet.Lag.Starved(l, time.Now())
 	to, other := mysqlctl.NextNode(l.Read().Channel, u.fleet.Host.Nodes())
 	pause := fleet.StarvedAfter + mysqlctl.LookupTime(l.Read().Channel)
 	if !lost && !starved || !other || !fleet.Due(last.at, pause) || !u.movable(l.Read()) {

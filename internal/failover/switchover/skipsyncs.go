@@ -50,7 +50,7 @@ func (r *Runner) skipSyncs(ctx context.Context, sw *roster.Switch, to fleet.List
 		if errant := st.Errant(r.fleet.Stream.Status().WithImported()); !errant.IsEmpty() {
 			return fmt.Errorf("it has the errant transactions %s", errant.Line())
 		}
-		if err := r.fleet.Resync(ctx, c, to.Login()); err != nil { // each record allows one statement
+		if err := r.fleet.Syncs().Resync(ctx, c, to.Login()); err != nil { // each record allows one statement
 			return err
 		}
 		err = c.SkipSyncs(ctx, func(started int64) error {
@@ -101,7 +101,7 @@ func (r *Runner) restoreSyncs(ctx context.Context) {
 				continue
 			}
 			group.Go(func() {
-				err := r.fleet.ResyncNow(ctx, s)
+				err := r.fleet.Syncs().ResyncNow(ctx, s)
 				if errors.Is(err, roster.ErrNeedsCopy) && !known {
 					crashed.Store(u.ID, true)
 					r.cfg.Log.Warn("a server has restarted while it skipped syncs", "server", s.Name, "error", err)

@@ -138,10 +138,10 @@ func (r *Runner) promote(ctx context.Context, sw *roster.Switch, to mysqlctl.Ser
 		if locked != nil && !errors.Is(locked, mysqlctl.ErrSpared) { // not each lock prevents the promotion
 			return locked
 		}
-		if err := r.fleet.Resync(ctx, c, to); err != nil {
+		if err := r.fleet.Syncs().Resync(ctx, c, to); err != nil {
 			return errors.Join(locked, err)
 		}
-		crash, err := r.fleet.NoteRestarts(ctx, c, to) // it can have crashed since StepCheck
+		crash, err := r.fleet.Syncs().NoteRestarts(ctx, c, to) // it can have crashed since StepCheck
 		if err == nil && crash.ID != "" && !r.fleet.Now().RisksRelaxed(sw) {
 			err = health.Findings{crash.Finding(to.Name, c.MariaDB())}.Refusal()
 		}
