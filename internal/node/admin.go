@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/tls"
+	"net"
 	"path/filepath"
 	"runtime"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/console"
 	"kingbus/internal/admin/enroll"
+	"kingbus/internal/admin/webhook"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/failover/switchover"
 	"kingbus/internal/node/certificates"
@@ -19,37 +21,38 @@ import (
 	"kingbus/internal/settings/token"
 )
 
-// adminURL returns the address of the HTTP API for the log.
-func (n *Node) adminURL() string {
-	scheme := "http://"
-	if n.cfg.Admin.TLS.Cert != "" {
-		scheme = "https://"
-	}
-	return scheme + n.web.Addr().String()
+// httpAPI is the HTTP API, with the notifications about its status.
+type httpAPI struct {
+	url      string // for the log
+	listener net.Listener
+	server   *admin.Server
+	notifier *webhook.Notifier
 }
 
-func (n *Node) startAdmin() error {
+func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
+	a := &httpAPI{url: "http://" + web.Addr().String(), listener: web}
 	adminToken, err := n.token(keys.TokenFile, n.cfg.Admin.TokenFile)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	readToken, err := n.token(keys.ReadTokenFile, n.cfg.Admin.ReadTokenFile)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var tlsConfig *tls.Config
 	if n.cfg.Admin.TLS.Cert != "" {
 		if tlsConfig, err = n.certificates.ServerTLS(n.cfg.Admin.TLS, certificates.ToAPI); err != nil {
-			return err
+			return nil, err
 		}
 		n.certificates.Show(certificates.ToAPI, tlsConfig)
+		a.url = "https://" + web.Addr().String()
 	}
 	log := n.log.With("part", "admin")
-	notifier := n.newNotifier()
+	a.notifier = n.newNotifier(func() webhook.View { return a.server.View() })
 	commands := switchover.NewCommands(n.servers).WithPorts(n.port.Drainers)
-	servers := managedServers{n.roster, n.servers, n.rejoiner, commands}
-	group := recorded.Group{Node: n.stream.Cluster(), Journal: n.journal, Watcher: n.watcher, Placer: n.placer.Load()}
-	n.admin, err = admin.New(admin.Config{
+	servers := managedServers{n.servers.Store, n.servers, n.rejoiner, commands}
+	group := recorded.Group{Node: n.stream.Cluster(), Journal: n.journal, Watcher: n.watcher, Placer: n.placer}
+	a.server, err = admin.New(admin.Config{
 		Token:       adminToken.Value,
 		ReadToken:   readToken.Value,
 		LocalToken:  n.localToken(),
@@ -57,15 +60,15 @@ func (n *Node) startAdmin() error {
 		Joining:     enroll.NewStore(n.stream).Joining,
 		Audit:       n.audit,
 		Others:      n.consoles,
-		Enroll:      n.enrolment(),
+		Enroll:      n.enrolment(web.Addr()),
 		TLS:         tlsConfig,
 		Users:       n.users,
 		Follow:      n.follow,
 		Logins:      n.credentials,
 		NewHistory:  n.planner().Begin,
-		Emergency:   n.emergency.Begin,
-		Notifier:    notifier,
-		Starves:     n.emergency.Starves,
+		Emergency:   n.port.Emergency.Begin,
+		Notifier:    a.notifier,
+		Starves:     n.port.Emergency.Starves,
 		Primary:     n.port.Primary,
 		Servers:     recorded.Servers{Servers: servers, Journal: n.journal},
 		Inspect:     n.inspector().Inspect,
@@ -96,45 +99,40 @@ func (n *Node) startAdmin() error {
 			return console.New(stopping, answers, log)
 		},
 	})
-	if err != nil {
-		return err
-	}
-	ended := n.run("admin", func() error { return n.admin.Serve(n.web) })
-	n.stops = append(n.stops, stage{"admin", func(ctx context.Context) error {
+	return a, err
+}
+
+func (a *httpAPI) run(t *tasks) {
+	ended := t.run("admin", func() error { return a.server.Serve(a.listener) })
+	t.stops = append(t.stops, stage{"admin", func(ctx context.Context) error {
 		// Running requests get one second. A long download must not delay the stop.
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		err := n.admin.Shutdown(ctx)
+		err := a.server.Shutdown(ctx)
 		<-ended
 		return err
 	}})
-	n.background("notifications", notifier.Run)
-	return nil
+	t.background("notifications", a.notifier.Run)
 }
 
 // enrolment returns nil for a node without a CA.
-func (n *Node) enrolment() admin.Enroll {
+func (n *Node) enrolment(web net.Addr) admin.Enroll {
 	if n.cfg.CA.Cert == "" {
 		return nil
 	}
 	return enrolment.Enrolment{
 		Settings: n.cfg, Stream: n.stream, Variables: n.variables, Journal: n.journal, Certificates: n.certificates,
-		Store: enroll.NewStore(n.stream), Web: n.web.Addr(),
+		Store: enroll.NewStore(n.stream), Web: web,
 	}
 }
 
-func (n *Node) answerMachine() error {
-	n.machine = inspection.NewMachine(n.cfg.DataDir, &n.requests)
-	return nil
-}
-
-// inspector needs all parts but the HTTP API.
+// inspector needs all parts but the HTTP API. It begins to answer the questions of other nodes about this machine.
 func (n *Node) inspector() *inspection.Inspector {
 	return &inspection.Inspector{
 		Stream: n.stream, Users: n.users, Following: n.following, Fleet: n.servers, Logins: n.logins, Trust: n.trust,
-		Dialer: &n.dialer, Reads: n.reads, Rehearsal: n.rehearsal.Load(), Port: n.port, Consoles: n.consoles,
-		Archiver: n.archiver, Needs: n.needs, Machine: n.machine, Cluster: n.clusterStatus,
-		HiddenStatementTables: n.hiddenStatementTables,
+		Dialer: n.dialer, Reads: n.reads, Rehearsal: n.rehearsal, Port: n.port, Consoles: n.consoles,
+		Archiver: n.archiver, Needs: n.needs, Machine: inspection.NewMachine(n.cfg.DataDir, &n.requests),
+		Cluster: n.clusterStatus, HiddenStatementTables: n.hiddenStatementTables,
 	}
 }
 

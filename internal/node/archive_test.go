@@ -1,7 +1,6 @@
 package node
 
 import (
-	"log/slog"
 	"testing"
 
 	"kingbus/internal/settings/config"
@@ -14,20 +13,12 @@ func TestSingleNodeHasNoArchivePeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := New(cfg, slog.New(slog.DiscardHandler), nil, "")
-	if err == nil {
-		err = n.openStream()
-	}
-	if err == nil {
-		_, err = n.stream.Lead(t.Context())
-	}
-	if err != nil {
+	n := &Node{core: openCore(t, cfg)}
+	n.buildBinlog()
+	if _, err := n.stream.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if peers := n.archiver.Peers(); len(peers) != 0 {
 		t.Errorf("the peers are %+v", peers)
-	}
-	if err := n.stop(true); err != nil {
-		t.Error(err)
 	}
 }

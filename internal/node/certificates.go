@@ -8,27 +8,25 @@ import (
 )
 
 // watchCertificates logs warnings about certificates that expire soon, now and once a day.
-func (n *Node) watchCertificates() error {
-	n.repeat("certificates", certificates.WarnEvery, func(context.Context) { n.certificates.Warn() })
-	return nil
+func (p *Process) watchCertificates() {
+	p.repeat("certificates", certificates.WarnEvery, func(context.Context) { p.certificates.Warn() })
 }
 
 // renewCertificates renews the certificates that kingbus has issued, now and then regularly. A node may have
 // been down for long, so the first time is before any client can connect.
-func (n *Node) renewCertificates() error {
-	if n.cfg.CA.Cert == "" {
-		return nil
+func (p *Process) renewCertificates() {
+	if p.cfg.CA.Cert == "" {
+		return
 	}
-	n.certificates.Renew()
-	n.background("renewal of certificates", func(ctx context.Context) error {
+	p.certificates.Renew()
+	p.background("renewal of certificates", func(ctx context.Context) error {
 		for {
 			select {
 			case <-ctx.Done():
 				return nil
 			case <-time.After(certificates.RenewEvery):
-				n.certificates.Renew()
+				p.certificates.Renew()
 			}
 		}
 	})
-	return nil
 }

@@ -41,13 +41,11 @@ func TestEndIsTold(t *testing.T) {
 			return &tls.Config{Certificates: []tls.Certificate{{Leaf: &x509.Certificate{NotAfter: time.Now().Add(in)}}}}
 		}
 		log := &testLog{}
-		n := &Node{log: slog.New(slog.NewTextHandler(log, nil)), broken: make(chan error, 1)}
+		n := &Process{log: slog.New(slog.NewTextHandler(log, nil))}
 		n.certificates = &certificates.Set{Log: n.log}
 		n.certificates.Show("replicas", ending(10*365*24*time.Hour))
 		n.certificates.Show("other nodes", ending(certificates.ExpiresSoon+certificates.WarnEvery/2))
-		if err := n.watchCertificates(); err != nil {
-			t.Fatal(err)
-		}
+		n.watchCertificates()
 		for day := range 4 {
 			synctest.Wait()
 			text := log.String()

@@ -16,8 +16,8 @@ import (
 // emergencyFile returns the file that keeps an emergency over a restart of this node.
 func (n *Node) emergencyFile() string { return filepath.Join(n.cfg.DataDir, "emergency") }
 
-// startEmergency continues an emergency, and prepares for the next one.
-func (n *Node) startEmergency() error {
+// newEmergency continues an emergency, and prepares for the next one.
+func (n *Node) newEmergency(router *routing.Router) (*routing.Emergency, error) {
 	group := n.stream.Cluster()
 	cfg := routing.EmergencyConfig{
 		Majority: func() bool { return group.Leader() != 0 || group.HearsMajority() },
@@ -28,12 +28,10 @@ func (n *Node) startEmergency() error {
 		err = json.Unmarshal(b, &cfg.Record)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read %s: %w. Remove the file, and repeat `kingbus source emergency` if there is "+
+		return nil, fmt.Errorf("read %s: %w. Remove the file, and repeat `kingbus source emergency` if there is "+
 			"still no majority", n.emergencyFile(), err)
 	}
-	n.emergency = n.router.Emergency(cfg)
-	n.background("emergency", n.emergency.Run)
-	return nil
+	return router.Emergency(cfg), nil
 }
 
 func (n *Node) saveEmergency(r *routing.EmergencyRecord) error {

@@ -8,7 +8,25 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/raftlog/meta"
 )
+
+// listen opens the socket for replicas, and returns that of the HTTP API.
+func (n *Node) listen() (web net.Listener, err error) {
+	if n.mysql, err = listen("mysql-listen", n.cfg.MySQLListen); err != nil {
+		return nil, err
+	}
+	n.addresses = meta.NewSection[*mysqlctl.Node](&n.reports, "address")
+	n.addresses.Report(func() *mysqlctl.Node { return new(n.replicaAddress()) })
+	if web, err = listen("admin-listen", n.cfg.Admin.Listen); err != nil {
+		_ = n.mysql.Close()
+		return nil, err
+	}
+	n.atStop("listeners", func() { _, _ = n.mysql.Close(), web.Close() }) // a server that ran has closed its own
+	return web, nil
+}
 
 func listen(key, address string) (net.Listener, error) {
 	l, err := net.Listen("tcp", address)
@@ -35,8 +53,8 @@ func listen(key, address string) (net.Listener, error) {
 const addressPatience = 30 * time.Second
 
 // listening returns the addresses on which the node listens.
-func (n *Node) listening() []string {
-	return []string{n.cfg.Peers.Listen, n.cfg.MySQLListen, n.cfg.PrimaryListen, n.cfg.Admin.Listen}
+func (p *Process) listening() []string {
+	return []string{p.cfg.Peers.Listen, p.cfg.MySQLListen, p.cfg.PrimaryListen, p.cfg.Admin.Listen}
 }
 
 // awaitAddresses waits until this machine has all addresses. When a machine boots, DNS or an interface may

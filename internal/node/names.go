@@ -1,20 +1,6 @@
 package node
 
-import (
-	"context"
-	"net"
-
-	"kingbus/internal/base/lookup"
-)
-
-// keepNames keeps the addresses of the servers and of the other nodes, for an outage of the resolvers.
-func (n *Node) keepNames() error {
-	n.background("look-ups", func(ctx context.Context) error {
-		lookup.Keep(ctx, n.namesInUse)
-		return nil
-	})
-	return nil
-}
+import "net"
 
 // namesInUse returns HOST:PORT of all that this node would need in a failover, or for a forwarded read.
 func (n *Node) namesInUse() []string {
@@ -27,7 +13,7 @@ func (n *Node) namesInUse() []string {
 			all = append(all, m.Address)
 		}
 	}
-	servers, _ := n.roster.Servers() // the runner logs the error
+	servers, _ := n.servers.Store.Servers() // the runner logs the error
 	for _, s := range servers {
 		all = append(all, s.Address())
 	}

@@ -11,19 +11,19 @@ import (
 // peering returns how this node takes part in the cluster. The stream closes the listener, even if
 // the stream cannot be opened. A node without --peer-listen also reports no name, because otherwise
 // the other members would record that it has no address any more.
-func (n *Node) peering() (cluster.Peering, error) {
-	p := n.cfg.Peers
-	out := cluster.Peering{Heartbeat: p.Election / 4, Election: p.Election, HoldFormat: n.cfg.HoldFormat}
-	if p.Listen == "" {
+func (p *Process) peering() (cluster.Peering, error) {
+	own := p.cfg.Peers
+	out := cluster.Peering{Heartbeat: own.Election / 4, Election: own.Election, HoldFormat: p.cfg.HoldFormat}
+	if own.Listen == "" {
 		return out, nil
 	}
-	l, err := listen("peer-listen", p.Listen)
+	l, err := listen("peer-listen", own.Listen)
 	if err != nil {
 		return cluster.Peering{}, err
 	}
-	out.Name, out.Address, out.Listener, out.PeerTLS, out.Initial, out.Join = p.Name, p.Advertise, l, n.peerTLS,
-		p.Initial, p.Join
-	out.PeerCompression, out.PeerAllowClear, out.RefuseInsecure = p.Compression, p.Insecure, p.Exposed()
+	out.Name, out.Address, out.Initial, out.Join = own.Name, own.Advertise, own.Initial, own.Join
+	out.Listener, out.PeerTLS = l, p.peerTLS
+	out.PeerCompression, out.PeerAllowClear, out.RefuseInsecure = own.Compression, own.Insecure, own.Exposed()
 	return out, nil
 }
 
@@ -31,26 +31,23 @@ func (n *Node) peering() (cluster.Peering, error) {
 const settled = 500 * time.Millisecond
 
 // watchLeader logs each change of the leader.
-func (n *Node) watchLeader() error {
-	n.background("watch of the leader", func(ctx context.Context) error {
-		group := n.stream.Cluster()
-		for last := uint64(0); ; {
-			changed := group.LeaderChanged()
-			if last = n.logLeader(last); last == group.Leader() {
-				select {
-				case <-ctx.Done():
-					return nil
-				case <-changed:
-				}
-			}
+func (n *Node) watchLeader(ctx context.Context) error {
+	group := n.stream.Cluster()
+	for last := uint64(0); ; {
+		changed := group.LeaderChanged()
+		if last = n.logLeader(last); last == group.Leader() {
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(settled):
+			case <-changed:
 			}
 		}
-	})
-	return nil
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(settled):
+		}
+	}
 }
 
 // logLeader logs the leader if it differs from last, and returns its Raft id. A new node does not
@@ -75,38 +72,34 @@ func (n *Node) logLeader(last uint64) uint64 {
 	return c.LeaderID
 }
 
-// handOverFirst makes a stop begin with the transfer of leadership, so that the cluster does not
-// have to wait for an election.
-func (n *Node) handOverFirst() error {
-	n.stops = append(n.stops, stage{"leadership", func(ctx context.Context) error {
-		n.uplink.AwaitOtherStandby(ctx)
-		// The other parts need time to stop, too. If the transfer takes longer, an election finds a
-		// new leader.
-		ctx, cancel := context.WithTimeout(ctx, min(2*n.cfg.Peers.Election, n.cfg.ShutdownTimeout/2))
-		defer cancel()
-		group := n.stream.Cluster()
-		if group.Leading() == nil {
-			return nil
-		}
-		n.watcher.Announce(ctx, "handover, because "+n.cfg.Peers.Name+" is being stopped")
-		err := group.HandOver(ctx)
-		// HandOver returns when this node no longer leads. At that moment, this node has voted for
-		// its successor, but the vote may not be sent yet. The successor may need the vote, so
-		// wait.
-		for changed := group.LeaderChanged(); err == nil && group.Leader() == 0; changed = group.LeaderChanged() {
-			select {
-			case <-ctx.Done():
-				err = context.Cause(ctx)
-			case <-n.stream.Failed():
-				return nil
-			case <-changed:
-			}
-		}
-		if err != nil { // continue with the stop
-			n.log.Warn("could not move leadership; the other nodes elect a new leader", "error", err)
-		}
+// handOver transfers the leadership at a stop.
+func (n *Node) handOver(ctx context.Context) error {
+	n.uplink.AwaitOtherStandby(ctx)
+	// The other parts need time to stop, too. If the transfer takes longer, an election finds a
+	// new leader.
+	ctx, cancel := context.WithTimeout(ctx, min(2*n.cfg.Peers.Election, n.cfg.ShutdownTimeout/2))
+	defer cancel()
+	group := n.stream.Cluster()
+	if group.Leading() == nil {
 		return nil
-	}})
+	}
+	n.watcher.Announce(ctx, "handover, because "+n.cfg.Peers.Name+" is being stopped")
+	err := group.HandOver(ctx)
+	// HandOver returns when this node no longer leads. At that moment, this node has voted for
+	// its successor, but the vote may not be sent yet. The successor may need the vote, so
+	// wait.
+	for changed := group.LeaderChanged(); err == nil && group.Leader() == 0; changed = group.LeaderChanged() {
+		select {
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		case <-n.stream.Failed():
+			return nil
+		case <-changed:
+		}
+	}
+	if err != nil { // continue with the stop
+		n.log.Warn("could not move leadership; the other nodes elect a new leader", "error", err)
+	}
 	return nil
 }
 

@@ -4,28 +4,28 @@ import (
 	"context"
 	"time"
 
+	"kingbus/internal/admin/observe"
 	"kingbus/internal/failover/placement"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/node/rehearsal"
 )
 
-// startPlacement starts the part that keeps the leader near the source.
-func (n *Node) startPlacement() error {
-	p := placement.New(placement.Config{
+// buildPlacement creates the part that keeps the leader near the source, and those that it needs: the rehearsal
+// of logins, and the watcher that records events.
+func (n *Node) buildPlacement() {
+	n.rehearsal = rehearsal.New(rehearsal.Config{
+		Settings: n.cfg, Stream: n.stream, Variables: n.variables, Users: n.users, Follow: n.follow, Fleet: n.servers,
+		Logins: n.logins, Trust: n.trust, Dialer: n.dialer, Route: n.dialer.Route, Reports: &n.reports,
+		AvoidsLoopback: n.avoidsLoopback,
+	})
+	n.watcher = observe.NewWatcher(observe.Config{
+		Group: n.stream.Cluster(), Reports: &n.reports, Recorder: n.journal, Link: n.observedLink,
+		Moved: n.reach.LastMove,
+	})
+	n.placer = placement.New(placement.Config{
 		Name: n.cfg.Peers.Name, Log: n.log, Fleet: n.servers, Group: n.stream.Cluster(), Reports: &n.reports,
 		Moved: n.reach.LastMove, Busy: n.linkBusy, Rehearse: n.rehearseLeader, Announce: n.watcher.Announce,
 	})
-	n.placer.Store(p)
-	n.background("leader placement", p.Run)
-	return nil
-}
-
-// placementStatus returns nil for a single node.
-func (n *Node) placementStatus(members int) *placement.Status {
-	if p := n.placer.Load(); p != nil && members > 1 {
-		return new(p.Status())
-	}
-	return nil
 }
 
 // linkBusy implements placement.Config.Busy.
@@ -45,19 +45,8 @@ func (n *Node) linkBusy(urgent bool) string {
 
 // rehearseLeader implements placement.Config.Rehearse.
 func (n *Node) rehearseLeader(ctx context.Context, voter string, urgent bool) error {
-	if err := n.rehearsal.Load().CheckLeader(ctx, voter, urgent); err != nil || urgent {
+	if err := n.rehearsal.CheckLeader(ctx, voter, urgent); err != nil || urgent {
 		return err
 	}
 	return n.archiver.CheckLeader(voter)
-}
-
-func (n *Node) startRehearsal() error {
-	r := rehearsal.New(rehearsal.Config{
-		Settings: n.cfg, Stream: n.stream, Variables: n.variables, Users: n.users, Follow: n.follow, Fleet: n.servers,
-		Logins: n.logins, Trust: n.trust, Dialer: &n.dialer, Route: &n.route, Reports: &n.reports,
-		AvoidsLoopback: n.avoidsLoopback,
-	})
-	n.rehearsal.Store(r)
-	n.background("logins for the next leader", r.Run)
-	return nil
 }

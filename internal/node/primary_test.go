@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/logins"
+	"kingbus/internal/node/ports"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/stream"
@@ -99,17 +100,15 @@ func (g *trio) leader() (i int) {
 // majorityEvery is how often ports.Admission checks that its node is not cut off.
 const majorityEvery = 100 * time.Millisecond
 
-// nodeOf returns a Node that has only a stream.
-func nodeOf(s *stream.Stream) *Node {
-	n := &Node{stream: s, following: logins.NewCurrent()}
-	n.admission = n.newAdmission()
-	return n
+// admissionOf returns the Admission of a node that has no emergency.
+func admissionOf(s *stream.Stream) *ports.Admission {
+	return &ports.Admission{Stream: s, Following: logins.NewCurrent(), Emergency: func() bool { return false }}
 }
 
-// node returns a Node for a member, once it names the source.
-func (g *trio) node(i int) *Node {
-	n := nodeOf(g.streams[i%3])
-	wait.For(g.t, "a source", func() error { return wait.That(n.admission.Usable(), "the node names none") })
+// node returns the Admission of a member, once it names the source.
+func (g *trio) node(i int) *ports.Admission {
+	n := admissionOf(g.streams[i%3])
+	wait.For(g.t, "a source", func() error { return wait.That(n.Usable(), "the node names none") })
 	return n
 }
 
@@ -121,14 +120,14 @@ func TestPrimaryDuringElection(t *testing.T) {
 		old := g.leader()
 		time.Sleep(time.Second) // all members have reports of each other
 		var watchers sync.WaitGroup
-		nodes := []*Node{g.node(old + 1), g.node(old + 2)}
+		nodes := []*ports.Admission{g.node(old + 1), g.node(old + 2)}
 		end := time.Now().Add(10 * time.Second)
 		g.cut[old].Store(true)
 		for _, n := range nodes {
 			watchers.Go(func() {
 				for time.Now().Before(end) {
-					changed := n.stream.Cluster().LeaderChanged()
-					if !n.admission.Usable() {
+					changed := n.Stream.Cluster().LeaderChanged()
+					if !n.Usable() {
 						t.Error("a node names no source during the election")
 						return
 					}
@@ -153,13 +152,13 @@ func TestPrimaryCutOff(t *testing.T) {
 			n := g.node(i)
 			g.cut[i].Store(true)
 			began := time.Now()
-			for n.admission.Usable() && time.Since(began) < time.Minute {
+			for n.Usable() && time.Since(began) < time.Minute {
 				time.Sleep(time.Millisecond)
 			}
 			if took := time.Since(began); took > 2*time.Second+majorityEvery {
 				t.Errorf("the node has kept the source for %s of virtual time", took)
 			}
-			if n.admission.Usable() {
+			if n.Usable() {
 				t.Error("the node names the source again")
 			}
 		})
@@ -191,21 +190,21 @@ func testPrimaryAfterAbsence(t *testing.T) {
 	change("2")
 
 	applying, applied := make(chan struct{}), make(chan struct{})
-	n := nodeOf(g.open(2, func(s meta.Settings) {
+	n := admissionOf(g.open(2, func(s meta.Settings) {
 		if string(s.Values["fence/x"]) == "2" {
 			close(applying)
 			<-applied
 		}
 	}))
 	<-applying
-	if n.admission.Usable() {
+	if n.Usable() {
 		t.Error("the node names a source before it has caught up")
 	}
 	close(applied)
-	if err := n.stream.CatchUp(t.Context()); err != nil {
+	if err := n.Stream.CatchUp(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	wait.For(t, "a source", func() error {
-		return wait.That(n.admission.Usable(), "the node has caught up, and names none")
+		return wait.That(n.Usable(), "the node has caught up, and names none")
 	})
 }

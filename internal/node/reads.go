@@ -9,18 +9,14 @@ import (
 	"kingbus/internal/replication/readproxy"
 )
 
-// startReads prepares the forwarding of reads to a MySQL server.
-func (n *Node) startReads() {
-	n.reads = readproxy.New(readproxy.Config{
+// newReads returns the part that forwards reads to a MySQL server.
+func (n *Node) newReads() *readproxy.Backend {
+	return readproxy.New(readproxy.Config{
 		Address: n.readsAddress, Login: n.logins.ReadsLogin, Max: n.cfg.Reads.Connections,
 		Log:    n.log.With("part", "reads"),
-		Dialer: &n.dialer, Source: func() map[string]string { return n.stream.SourceVariables() },
+		Dialer: n.dialer, Source: func() map[string]string { return n.stream.SourceVariables() },
 		Unreadable: fleet.NewGate(n.servers).Unreadable, NoShared: n.cfg.Reads.User == "",
 	})
-	n.stops = append(n.stops, stage{"reads", func(context.Context) error {
-		n.reads.Close()
-		return nil
-	}})
 }
 
 // readsAddress returns the address of the present read server: the server in the settings, or the
@@ -41,7 +37,7 @@ func (n *Node) readsAddress() (string, error) {
 const readsEvery = 30 * time.Second
 
 // watchReads checks the read server at regular intervals, for the status.
-func (n *Node) watchReads() error {
+func (n *Node) watchReads() {
 	var last time.Time
 	n.repeat("check of forwarded reads", time.Second, func(ctx context.Context) {
 		if n.reads.Moved() || time.Since(last) >= readsEvery {
@@ -49,5 +45,4 @@ func (n *Node) watchReads() error {
 			last = time.Now()
 		}
 	})
-	return nil
 }

@@ -34,7 +34,7 @@ func TestRenewal(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg := &config.Config{CA: config.CA{Cert: write("ca.pem", caCert), Key: write("ca-key.pem", caKey)}}
-		n := &Node{cfg: cfg, log: slog.New(slog.DiscardHandler)}
+		n := &Process{cfg: cfg, log: slog.New(slog.DiscardHandler)}
 		n.certificates = &certificates.Set{Settings: cfg, Log: n.log}
 		ca, err := n.certificates.Authority()
 		if err != nil {
@@ -45,9 +45,7 @@ func TestRenewal(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg.TLS = wire.TLSFiles{Cert: write("node.pem", cert), Key: write("node-key.pem", key)}
-		if err := n.renewCertificates(); err != nil {
-			t.Fatal(err)
-		}
+		n.renewCertificates()
 		defer func() { _ = n.stops[0].stop(context.Background()) }()           // it returns no error
 		if err := os.Chtimes(cfg.TLS.Cert, installed, installed); err != nil { // the times of files are not virtual
 			t.Fatal(err)

@@ -2,7 +2,6 @@ package node
 
 import (
 	"encoding/json"
-	"log/slog"
 	"strings"
 	"testing"
 
@@ -16,20 +15,11 @@ func TestRequestsAtStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := New(cfg, slog.New(slog.DiscardHandler), nil, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := n.openStream(); err != nil {
-		t.Fatal(err)
-	}
+	n := openCore(t, cfg)
 	for _, request := range []string{`{"flush":true}`, `{"look":true}`} {
 		b, err := n.requests.Answer(t.Context(), json.RawMessage(request))
 		if err != nil || !strings.Contains(string(b), "is not followed at present") {
 			t.Errorf("%s: %s, %v", request, b, err)
 		}
-	}
-	if err := n.stop(true); err != nil {
-		t.Error(err)
 	}
 }

@@ -12,8 +12,8 @@ import (
 // restorer returns what restores servers on which a backup was restored.
 func (n *Node) restorer() *restore.Restorer {
 	return restore.New(restore.Restorer{
-		Binlog: n.binlog, Users: n.users, Managed: n.roster.Servers, Source: n.leader().Look,
-		Archive: n.archiver.Archive(), Dialer: &n.dialer, Vouch: n.witness.Vouch,
+		Binlog: n.binlog, Users: n.users, Managed: n.servers.Store.Servers, Source: n.leader().Look,
+		Archive: n.archiver.Archive(), Dialer: n.dialer, Vouch: n.witness.Vouch,
 		Nodes: func() []mysqlctl.Node { return n.replicaNodes("") },
 		Followed: func() string {
 			if f := n.following.Load(); !f.Setting.Stopped {

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"log/slog"
 	"testing"
 
 	"kingbus/internal/mysql/binlog"
@@ -25,9 +24,7 @@ func TestKeptBeforeProgress(t *testing.T) {
 		cfg, err := config.Load(config.Input{Flags: map[string]string{"data-dir": t.TempDir()}})
 		must(err)
 		cfg.Archive.URL = url
-		n, err := New(cfg, slog.New(slog.DiscardHandler), nil, "")
-		must(err)
-		must(n.openStream())
+		n := openCore(t, cfg)
 		_, err = n.stream.Lead(t.Context())
 		must(err)
 		w := binlogtest.Writer{UUID: gtid.UUID{1}, ServerID: 7, Time: 1700000000, Checksum: binlog.ChecksumCRC32}
@@ -46,6 +43,5 @@ func TestKeptBeforeProgress(t *testing.T) {
 		if plan, err := n.stream.PlanPurge("binlog.000002", stream.When{}); err != nil || len(plan.Remove) != removed {
 			t.Errorf("archive %q: %d files would be removed: %v", url, len(plan.Remove), err)
 		}
-		must(n.stop(true))
 	}
 }

@@ -30,7 +30,7 @@ func (n *Node) accounts() *account.Store {
 	return account.NewStore(n.stream, n.log.With("part", "accounts"), own...)
 }
 
-func (n *Node) startServer() error {
+func (n *Node) buildServer() error {
 	var hosts []string
 	if host, _, err := net.SplitHostPort(n.cfg.MySQLListen); err == nil {
 		hosts = append(hosts, host)
@@ -46,7 +46,7 @@ func (n *Node) startServer() error {
 		}
 	}
 	n.certificates.Show("replicas", tlsConfig)
-	n.startReads()
+	n.reads = n.newReads()
 	hostname, _ := os.Hostname() // used only for @@hostname
 	n.server, err = server.New(server.Config{
 		Hostname:        hostname,
@@ -88,6 +88,12 @@ func (n *Node) startServer() error {
 		Settings: n.cfg, Stream: n.stream, Server: n.server, Meter: n.meter, Link: n.link, Version: n.version,
 		Started: n.started,
 	}, &n.reports)
+	return nil
+}
+
+// runServer serves the stored binlog to replicas, whether the source is up or not.
+func (n *Node) runServer() {
+	n.atStop("reads", n.reads.Close) // after the sessions that use it
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := n.run("server", func() error { return n.server.Serve(ctx, n.mysql) })
 	n.stops = append(n.stops, stage{"server", func(context.Context) error {
@@ -96,7 +102,7 @@ func (n *Node) startServer() error {
 		<-ended
 		return err
 	}})
-	return nil
+	n.background("slots", n.watchSlots)
 }
 
 // statusVariables returns the variables of SHOW STATUS that other parts than the server provide.

@@ -15,7 +15,7 @@ func TestAccountsCutOff(t *testing.T) {
 		bubble.Run(t, name, func(t *testing.T) {
 			g := newTrio(t)
 			i := (g.leader() + after) % 3
-			n := g.node(i)
+			n := &Node{core: &core{stream: g.node(i).Stream}}
 			if doubt := n.refreshAccounts(t.Context()); doubt != nil {
 				t.Errorf("in the cluster: %v", doubt)
 			}

@@ -11,21 +11,18 @@ import (
 const reviewEvery = 2 * time.Second
 
 // watchSlots moves the slots to the positions of their consumers while this node is the leader.
-func (n *Node) watchSlots() error {
-	n.background("slots", func(ctx context.Context) error {
-		for {
-			if _, err := n.stream.Lead(ctx); err != nil {
-				return nil // stopping, or the storage has failed
-			}
-			if err := n.slots.Review(ctx); err != nil && ctx.Err() == nil {
-				n.log.Warn("cannot move the slots; trying again", "error", err)
-			}
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-time.After(notify.Next(reviewEvery)):
-			}
+func (n *Node) watchSlots(ctx context.Context) error {
+	for {
+		if _, err := n.stream.Lead(ctx); err != nil {
+			return nil // stopping, or the storage has failed
 		}
-	})
-	return nil
+		if err := n.slots.Review(ctx); err != nil && ctx.Err() == nil {
+			n.log.Warn("cannot move the slots; trying again", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(notify.Next(reviewEvery)):
+		}
+	}
 }

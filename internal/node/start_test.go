@@ -20,8 +20,8 @@ import (
 
 // startOrder has the stages of a node that has all parts. It stops them in reverse order.
 const startOrder = "" +
-	"semi-sync, meter, stream, reader of the archive, watch of the data key, dialer, watch of the leader, " +
-	"listeners, emergency, look-ups, reads, server, slots, report about the archive, archive, standby session, " +
+	"semi-sync, meter, stream, reader of the archive, dialer, listeners, watch of the data key, watch of the " +
+	"leader, emergency, look-ups, reads, server, slots, report about the archive, archive, standby session, " +
 	"watch of new links, source, replication of the source, watch of the connection to the source, watch of " +
 	"tablespaces and plugins, check of forwarded reads, switchover, automatic rejoin, watch of the managed " +
 	"servers, marker of the port, primary, watch of the primary, end of orphaned sessions, list of forwarded " +
@@ -32,26 +32,18 @@ const startOrder = "" +
 // TestStart: the parts start in their order, and each one has the others that it needs. The source closes all
 // connections.
 func TestStart(t *testing.T) {
-	n := newWholeNode(t)
-	err := n.start(t.Context())
-	defer func() {
-		if err := n.stop(true); err != nil {
-			t.Error(err)
-		}
-	}()
+	p := newWholeNode(t)
+	n, err := p.start(t.Context())
+	defer stop(t, p)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var stages []string
-	for _, s := range n.stops {
-		stages = append(stages, s.name)
-	}
-	if got := strings.Join(stages, ", "); got != startOrder {
+	if got := stagesOf(p); got != startOrder {
 		t.Errorf("the stages are: %s", got)
 	}
 	for _, part := range []any{
-		n.logins, n.credentials, n.planner(), n.inspector(), n.link, n.needs, n.admission, n.certificates,
-		n.uplink.Config, n.archiver.Config, n.encryption.Config, n.consoles.Config, n.rehearsal.Load().Config,
+		n.logins, n.credentials, n.planner(), n.inspector(), n.link, n.needs, n.port.Admission, n.certificates,
+		n.uplink.Config, n.archiver.Config, n.encryption.Config, n.consoles.Config, n.rehearsal.Config,
 		n.port.Config, n.port.Applications.ApplicationsConfig,
 	} {
 		v := reflect.Indirect(reflect.ValueOf(part))
@@ -59,6 +51,11 @@ func TestStart(t *testing.T) {
 			if field.IsExported() && value.IsZero() {
 				t.Errorf("%s lacks %s", v.Type(), field.Name)
 			}
+		}
+	}
+	for field, value := range reflect.ValueOf(n).Elem().Fields() {
+		if value.IsZero() {
+			t.Errorf("the node lacks %s", field.Name)
 		}
 	}
 	if _, err := n.stream.Lead(t.Context()); err != nil {
@@ -69,8 +66,54 @@ func TestStart(t *testing.T) {
 	}
 }
 
+// TestFailedStart: if the last step that can fail does so, no part has run, and the data folder is free again.
+func TestFailedStart(t *testing.T) {
+	p := newWholeNode(t)
+	p.cfg.PrimaryListen = p.cfg.Source.Addr()
+	if err := p.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "already uses this address") {
+		t.Fatalf("got %v", err)
+	}
+	if got := stagesOf(p); !strings.HasSuffix(got, "listeners") {
+		t.Errorf("the stages are: %s", got)
+	}
+	again := newWholeNode(t)
+	again.cfg.DataDir, again.cfg.DataKey = p.cfg.DataDir, p.cfg.DataKey
+	defer stop(t, again)
+	if _, err := again.start(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+func stagesOf(p *Process) string {
+	var names []string
+	for _, s := range p.stops {
+		names = append(names, s.name)
+	}
+	return strings.Join(names, ", ")
+}
+
+func stop(t *testing.T, p *Process) {
+	if err := p.stop(p.cfg.ShutdownTimeout); err != nil {
+		t.Error(err)
+	}
+}
+
+// openCore returns a core that is open until the test ends.
+func openCore(t *testing.T, cfg *config.Config) *core {
+	p, err := New(cfg, slog.New(slog.DiscardHandler), nil, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { stop(t, p) })
+	c, err := p.openCore(nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
 // newWholeNode returns a node with a source, a port for applications, an archive and a data key.
-func newWholeNode(t *testing.T) *Node {
+func newWholeNode(t *testing.T) *Process {
 	source, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +163,7 @@ func get(t *testing.T, n *Node, path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, n.adminURL()+"/api/v1/"+path, nil)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, n.api.url+"/api/v1/"+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

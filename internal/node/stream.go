@@ -6,70 +6,94 @@ import (
 	"errors"
 	"fmt"
 
+	"kingbus/internal/admin/observe"
 	"kingbus/internal/base/formats"
-	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/logins"
-	"kingbus/internal/failover/semirole"
-	"kingbus/internal/failover/trust"
 	"kingbus/internal/failover/uplink"
+	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/node/archiving"
-	"kingbus/internal/node/credentials"
+	"kingbus/internal/node/ports"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/raftlog/vfs"
+	"kingbus/internal/replication/meter"
 	"kingbus/internal/replication/semisync"
-	"kingbus/internal/settings/follow"
+	"kingbus/internal/replication/source"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive/upload"
 	"kingbus/internal/storage/stream"
 )
 
-func (n *Node) openStream() error {
-	peering, err := n.peering()
+// core is the stream, with the parts that it calls from the moment it opens: for the entries that it replays, and
+// for the requests and reports of other nodes.
+type core struct {
+	*Process
+	stream    *stream.Stream
+	variables *variable.Store
+	networks  ports.Networks
+	hold      upload.Hold       // what retention keeps for the archive
+	journal   *journal.Recorder // the events of the cluster
+
+	hooks   hook.Set
+	semi    *semisync.Replica     // acknowledges to the source
+	waits   *semisync.AckReceiver // waits for replicas
+	meter   *meter.Meter
+	readers *slot.Readers
+
+	requests  meta.Requests
+	reports   meta.Reports
+	following *logins.Current // has no source until the link is built
+	witness   *source.Witness
+}
+
+// openCore creates the core, and opens its stream. It calls describe only when this node begins a switch of the
+// source, which needs all other parts.
+func (p *Process) openCore(key datakey.Identities, describe observe.Source) (*core, error) {
+	peering, err := p.peering()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	hold, unarchived := new(upload.Hold), upload.Unarchived // other nodes may have an archive
-	if n.cfg.Archive.URL != "" {
-		unarchived = hold.Unarchived
+	c := &core{Process: p, following: logins.NewCurrent()}
+	unarchived := upload.Unarchived // other nodes may have an archive
+	if c.cfg.Archive.URL != "" {
+		unarchived = c.hold.Unarchived
 	}
-	s := stream.New(stream.Config{
-		Dir:           n.cfg.DataDir,
-		Log:           n.log.With("part", "store"),
-		Cluster:       cluster.Config{Peering: peering, DataKey: n.dataKey},
-		Retention:     func() stream.Retention { return n.variables.Values().Retention },
+	c.stream = stream.New(stream.Config{
+		Dir:           c.cfg.DataDir,
+		Log:           c.log.With("part", "store"),
+		Cluster:       cluster.Config{Peering: peering, DataKey: key},
+		Retention:     func() stream.Retention { return c.variables.Values().Retention },
 		Kept:          slot.Kept,
 		Unarchived:    unarchived,
-		DiskReserve:   n.cfg.DiskReserve,
-		Hooks:         &n.hooks,
+		DiskReserve:   c.cfg.DiskReserve,
+		Hooks:         &c.hooks,
 		FirstSettings: map[string]json.RawMessage{formats.LoopbackKey: meta.Encode(true)},
-		ApplySettings: n.applySettings,
-		AmendSettings: n.withEvents,
-		Requests:      &n.requests,
-		Reports:       &n.reports,
+		ApplySettings: c.applySettings,
+		AmendSettings: func(ctx context.Context, before meta.Settings, values settingValues) settingValues {
+			events := observe.Change(ctx, before, values, describe)
+			return c.journal.Attach(ctx, before, variable.WithLoopback(values), events)
+		},
+		Requests: &c.requests,
+		Reports:  &c.reports,
 	})
-	n.stream, n.variables = s, variable.NewStore(s, n.cfg.Variables)
-	n.users = n.accounts()
-	n.archiver = archiving.New(archiving.Config{
-		Settings: n.cfg, Log: n.log, Stream: s, Variables: n.variables, Memory: n.memory, Requests: &n.requests,
-		Reports: &n.reports, Hold: hold, Cluster: n.clusterStatus,
-	})
-	n.admission = n.newAdmission()
-	n.manageServers()
-	n.journal = journal.NewRecorder(s, n.cfg.Peers.Name, n.log.With("part", "events"))
-	n.observe()
-	readers := slot.NewReaders(nil)
-	n.hooks.Transmit = append(n.hooks.Transmit, readers)
-	n.witness = uplink.NewWitness(&n.requests, s, n.following, n.log.With("part", "source"))
-	uplink.Answer(&n.requests, s, n.following) // this node may lead as soon as the stream is open
-	err = s.Open()
+	c.variables = variable.NewStore(c.stream, c.cfg.Variables)
+	c.journal = journal.NewRecorder(c.stream, c.cfg.Peers.Name, c.log.With("part", "events"))
+	c.observe()
+	c.witness = uplink.NewWitness(&c.requests, c.stream, c.following, c.log.With("part", "source"))
+	uplink.Answer(&c.requests, c.stream, c.following)
+	return c, c.open()
+}
+
+type settingValues = map[string]json.RawMessage
+
+func (c *core) open() error {
+	err := c.stream.Open()
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("another kingbus process uses the data directory %s: stop it first, "+
-			"or use another directory with --data-dir", n.cfg.DataDir)
+			"or use another directory with --data-dir", c.cfg.DataDir)
 	}
 	if errors.Is(err, datakey.ErrKey) {
 		return settingsError(err)
@@ -80,83 +104,72 @@ func (n *Node) openStream() error {
 	if err != nil {
 		return fmt.Errorf("open the data directory: %w", err)
 	}
-	n.archiver.Open()
-	n.binlog = n.archiver.OpenCatalogue()
-	n.slots = slot.NewStore(s, &n.reports, readers, n.binlog.Files, n.log.With("part", "slots"))
-	n.prepareLogins()
-	if len(n.users.Table().All()) == 0 {
-		n.log.Warn("there is no account, so no replica can log in", "next_step", "kingbus user add NAME, on any node")
-	}
-	n.waits.Begin(s.Status().End)
-	n.stops = append(n.stops, stage{"stream", func(context.Context) error {
-		if err := s.Close(); err != nil && s.Err() == nil { // Run returns a failure of the storage
+	c.waits.Begin(c.stream.Status().End)
+	c.stops = append(c.stops, stage{"stream", func(context.Context) error {
+		if err := c.stream.Close(); err != nil && c.stream.Err() == nil { // Run returns a failure of the storage
 			return err
 		}
 		return nil
-	}}, stage{"reader of the archive", n.archiver.CloseCatalogue})
-	return n.checkPeers()
+	}})
+	return c.checkPeers()
 }
 
 // checkPeers refuses a data directory that needs other nodes if this node accepts none.
-func (n *Node) checkPeers() error {
-	if n.cfg.Peers.Listen != "" {
+func (c *core) checkPeers() error {
+	if c.cfg.Peers.Listen != "" {
 		return nil
 	}
-	if members := len(n.stream.Cluster().Members()); members > 1 {
+	if members := len(c.stream.Cluster().Members()); members > 1 {
 		return fmt.Errorf("the data directory %s belongs to a cluster of %d nodes, which cannot reach this one: "+
-			"give --peer-listen HOST:PORT", n.cfg.DataDir, members)
+			"give --peer-listen HOST:PORT", c.cfg.DataDir, members)
 	}
-	if n.stream.Status().Node.ClusterID == 0 {
+	if c.stream.Status().Node.ClusterID == 0 {
 		return fmt.Errorf("the node in the data directory %s waits to be added to a cluster, but no other node can "+
-			"connect to it: give --peer-listen HOST:PORT, or use an empty directory", n.cfg.DataDir)
+			"connect to it: give --peer-listen HOST:PORT, or use an empty directory", c.cfg.DataDir)
 	}
 	return nil
 }
 
-// prepareLogins creates the setting of the source, and the parts that log in with it.
-func (n *Node) prepareLogins() {
-	n.credentials = new(credentials.Keeper) // it and n.follow need each other
-	n.follow = follow.NewStore(fleet.NewGate(n.servers).ForOperators(), n.cfg.Source.Host != "",
-		func() bool { return len(n.stream.Status().Files) > 0 }).In(n.credentials)
-	n.logins = &logins.Logins{
-		Settings: n.cfg, Stream: n.stream, Follow: n.follow, Following: n.following, Fleet: n.servers,
-		Dialer: &n.dialer, Route: &n.route,
-	}
-	n.trust = trust.New(n.logins, n.roster.Servers)
-	*n.credentials = credentials.Keeper{
-		Settings: n.cfg, Stream: n.stream, Variables: n.variables, Users: n.users, Follow: n.follow,
-		Following: n.following, Fleet: n.servers, Logins: n.logins, Trust: n.trust,
-	}
-}
-
 // observe creates the observers of the stream, before it is opened.
-func (n *Node) observe() {
-	own, log := n.cfg.Variables, n.log.With("part", "semi-sync")
-	n.semi = semisync.NewReplica(own.SemiSync, own.Acknowledge, n.stream, log)
-	n.semi.Join(semirole.Cluster{Stream: n.stream, Variables: n.variables, Fleet: n.servers})
-	n.waits = semisync.NewAckReceiver(own.Waits, n.stream, log)
-	n.waits.Tell(func(name string, at binlog.Position) {
-		n.semi.Has(name, n.cfg.Peers.Name, at)
-		n.stream.ReportNow()
+func (c *core) observe() {
+	own, log := c.cfg.Variables, c.log.With("part", "semi-sync")
+	c.semi = semisync.NewReplica(own.SemiSync, own.Acknowledge, c.stream, log)
+	c.waits = semisync.NewAckReceiver(own.Waits, c.stream, log)
+	c.waits.Tell(func(name string, at binlog.Position) {
+		c.semi.Has(name, c.cfg.Peers.Name, at)
+		c.stream.ReportNow()
 	})
-	n.applySettings(meta.Settings{})
-	n.semi.Observe(&n.hooks)
-	n.meter.Observe(&n.hooks)
-	n.waits.Observe(&n.hooks)
-	n.stops = append(n.stops, stage{"semi-sync", func(context.Context) error {
-		n.waits.Close()
-		return nil
-	}}, stage{"meter", func(context.Context) error {
-		n.meter.Close()
-		return nil
-	}})
+	c.meter = meter.New(meter.Config{Slow: c.cfg.SlowCommit, Log: c.log.With("part", "meter")})
+	c.readers = slot.NewReaders(nil)
+	c.applySettings(meta.Settings{})
+	c.semi.Observe(&c.hooks)
+	c.meter.Observe(&c.hooks)
+	c.waits.Observe(&c.hooks)
+	c.hooks.Transmit = append(c.hooks.Transmit, c.readers)
+	c.atStop("semi-sync", c.waits.Close)
+	c.atStop("meter", c.meter.Close)
 	// The positions that the replicas of each node have acknowledged, by name. Only a cluster that
 	// waits for replicas needs them.
-	replicas := meta.NewSection[map[string]binlog.Position](&n.reports, "replicas")
-	replicas.Report(n.waits.Have)
+	replicas := meta.NewSection[map[string]binlog.Position](&c.reports, "replicas")
+	replicas.Report(c.waits.Have)
 	replicas.Watch(func(node string, has map[string]binlog.Position) {
 		for name, at := range has {
-			n.semi.Has(name, node, at)
+			c.semi.Has(name, node, at)
 		}
 	})
+}
+
+// applySettings applies the variables of the cluster whenever they change.
+func (c *core) applySettings(s meta.Settings) {
+	v, err := variable.Effective(c.cfg.Variables, s)
+	if err != nil {
+		c.log.Error("this node cannot read a variable of the cluster", "error", err, "next_step", uplink.SameVersion)
+	}
+	c.networks.Allow(v.PrimaryNetworks)
+	c.waits.Configure(v.Waits, v.Acknowledge.Replicas > 0)
+	c.semi.Configure(v.SemiSync, v.Acknowledge)
+	for name, at := range c.waits.Have() { // other nodes learn the positions from the next report
+		c.semi.Has(name, c.cfg.Peers.Name, at)
+	}
+	c.waits.Begin(c.stream.End()) // after a catch-up, the whole binlog and the settings may be new
 }

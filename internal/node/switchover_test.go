@@ -27,7 +27,7 @@ func TestReplicaUser(t *testing.T) {
 
 // TestAdvertisedAddress: MySQL servers get the address of --mysql-advertise.
 func TestAdvertisedAddress(t *testing.T) {
-	n := &Node{cfg: &config.Config{MySQLAdvertise: "[fd00::1]:3306"}}
+	n := &Node{core: &core{Process: &Process{cfg: &config.Config{MySQLAdvertise: "[fd00::1]:3306"}}}}
 	if got := n.replicaAddress(); got.Host != "fd00::1" || got.Port != 3306 {
 		t.Errorf("got %+v", got)
 	}

@@ -9,12 +9,7 @@ import (
 // maxNewer limits the list that a node reports.
 const maxNewer = 50
 
-// reportNewer tells the other nodes what an operator must remove here before a downgrade.
-func (n *Node) reportNewer() error {
-	n.newerSection().Report(n.newer)
-	return nil
-}
-
+// newerSection tells the other nodes what an operator must remove here before a downgrade.
 func (n *Node) newerSection() meta.Section[[]string] {
 	return meta.NewSection[[]string](&n.reports, "newer")
 }

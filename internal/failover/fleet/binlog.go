@@ -17,7 +17,7 @@ import (
 // Both arguments are valid only during the call.
 type Binlog func(ctx context.Context, after gtid.Set, each func(*scan.Transaction, *scan.Statement) bool) error
 
-// BinlogOf returns the Binlog of a catalogue, which may open later.
+// BinlogOf returns the Binlog of a catalogue.
 func BinlogOf(c *catalogue.Catalogue) Binlog {
 	return func(ctx context.Context, after gtid.Set, each func(*scan.Transaction, *scan.Statement) bool) error {
 		place, err := c.Find(ctx, stream.Target{Executed: after, Fork: true})
@@ -48,7 +48,7 @@ func BinlogOf(c *catalogue.Catalogue) Binlog {
 // BeforeEnd returns the stored transactions that remain if the last file loses a number of bytes at its end.
 type BeforeEnd func(ctx context.Context, bytes uint64) (gtid.Set, error)
 
-// BeforeEndOf returns the BeforeEnd of a catalogue, which may open later.
+// BeforeEndOf returns the BeforeEnd of a catalogue.
 func BeforeEndOf(c *catalogue.Catalogue) BeforeEnd {
 	return func(ctx context.Context, bytes uint64) (gtid.Set, error) {
 		at := c.End()

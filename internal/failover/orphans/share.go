@@ -126,12 +126,10 @@ func (k *Keeper) own() report {
 	return r
 }
 
-// AnnounceStop tells the other nodes that this one is about to close its connections. k may be nil.
+// AnnounceStop tells the other nodes that this one is about to close its connections.
 func (k *Keeper) AnnounceStop() {
-	if k != nil {
-		k.stopping.Store(true)
-		k.cfg.ReportNow()
-	}
+	k.stopping.Store(true)
+	k.cfg.ReportNow()
 }
 
 func (k *Keeper) reportOf(node string) (report, bool) {

@@ -56,7 +56,7 @@ type Archiver struct {
 	lastBackups   atomic.Pointer[backups.Summary] // see rememberBackups
 }
 
-// New returns an Archiver. The stream need not be open yet.
+// New returns an Archiver.
 func New(cfg Config) *Archiver {
 	return &Archiver{Config: cfg, archives: meta.NewSection[*Report](cfg.Reports, "archive")}
 }

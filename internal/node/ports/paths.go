@@ -21,19 +21,26 @@ import (
 // requestSessions gives any node an orphans.List.
 const requestSessions = "sessions"
 
-// Mark sets the orphans.Marker, before the port opens. Call remove after it has closed.
-func (p *Port) Mark() (remove func()) {
-	marker := orphans.Marker{FS: vfs.OS{}, Dir: p.Settings.DataDir}
+func (p *Port) marker() orphans.Marker { return orphans.Marker{FS: vfs.OS{}, Dir: p.Settings.DataDir} }
+
+// Mark sets the orphans.Marker, before the port opens.
+func (p *Port) Mark() {
 	var err error
-	if p.cleanStart, err = marker.Set(); err != nil {
+	if p.cleanStart, err = p.marker().Set(); err != nil {
 		p.Log.Warn("cannot record that the port is open, so orphaned sessions may go unreported after a crash",
 			"error", err, "next_step", "check the disk of the data directory")
 	}
-	return func() { _ = marker.Remove() } // if it stays, the leader only looks for orphans after the next start
 }
 
-// WatchPaths creates the parts that watch the way of applications to the source. The caller runs the result.
-func (p *Port) WatchPaths() *orphans.Keeper {
+// Unmark removes the marker after the port has closed. If that fails, the leader only looks for orphans after the
+// next start.
+func (p *Port) Unmark() { _ = p.marker().Remove() }
+
+// Orphans returns the part that ends orphaned sessions. The caller runs it.
+func (p *Port) Orphans() *orphans.Keeper { return p.orphans }
+
+// WatchPaths creates the parts that watch the way of applications to the source.
+func (p *Port) WatchPaths() {
 	name, log := p.Settings.Peers.Name, p.Log.With("part", "primary")
 	p.orphans = orphans.New(orphans.Config{
 		Name: name, Port: p.forwarder, Reports: p.Reports, Log: log, Host: p.hostAtSource,
@@ -49,7 +56,6 @@ func (p *Port) WatchPaths() *orphans.Keeper {
 	} else {
 		p.readiness = routing.NewReadiness(name, p.forwarder, p.Reports, log)
 	}
-	return p.orphans
 }
 
 // CloseDead closes the connections of an open port whose path is dead.

@@ -72,12 +72,14 @@ type Config struct {
 }
 
 // Port is primary-listen, and what a node knows about the ports of the others. A node with that setting calls Mark,
-// Open and WatchPaths, in this order. Any other node calls only WatchPaths.
+// Open and WatchPaths, in this order. Any other node calls only WatchPaths. Both do so before any part runs.
 type Port struct {
 	Config
-	address   string
-	forwarder *primaryproxy.Forwarder         // nil without primary-listen
-	drainer   atomic.Pointer[routing.Drainer] // nil until the port has started
+	// These three are nil without primary-listen.
+	listener  *net.TCPListener
+	forwarder *primaryproxy.Forwarder
+	drainer   *routing.Drainer
+
 	draining  atomic.Bool
 	readiness *routing.Readiness
 	orphans   *orphans.Keeper
@@ -89,9 +91,9 @@ type Port struct {
 func New(cfg Config) *Port { return &Port{Config: cfg} }
 
 // Open creates the forwarder for a listener, and makes it known to the operators and to the verdict.
-func (p *Port) Open(at net.Addr) *primaryproxy.Forwarder {
+func (p *Port) Open(l net.Listener) {
 	log := p.Log.With("part", "primary")
-	log.Info("forwarding connections of applications to the source", "address", at.String())
+	log.Info("forwarding connections of applications to the source", "address", l.Addr().String())
 	f := primaryproxy.New(primaryproxy.Config{
 		Allowed:  p.Networks.allows,
 		Log:      log,
@@ -101,19 +103,19 @@ func (p *Port) Open(at net.Addr) *primaryproxy.Forwarder {
 		Route:    p.Route,
 		Prover:   func(to string) primaryproxy.Prover { return p.prover(log, to) },
 	})
-	p.address, p.forwarder = at.String(), f
+	p.listener, p.forwarder, p.drainer = l.(*net.TCPListener), f, routing.NewDrainer(f)
 	p.Applications.ports = f.Ports
-	drainer := routing.NewDrainer(f)
-	p.drainer.Store(drainer)
-	meta.Handle(p.Requests, requestDrain, drainer.Answer)
+	meta.Handle(p.Requests, requestDrain, p.drainer.Answer)
 	p.notePort() // the forwarder must not have a target yet
 	p.answerConnections()
-	return f
 }
+
+// Serve forwards the connections of an open port until ctx ends, and closes its listener.
+func (p *Port) Serve(ctx context.Context) error { return p.forwarder.Serve(ctx, p.listener) }
 
 // FollowSource keeps the target of an open port up to date, until ctx ends.
 func (p *Port) FollowSource(ctx context.Context) error {
-	f, drainer, avoided := p.forwarder, p.drainer.Load(), p.AvoidsLoopback()
+	f, avoided := p.forwarder, p.AvoidsLoopback()
 	p.Router.WatchPrimary(ctx, func() {
 		avoids := p.AvoidsLoopback()
 		if avoids != avoided && p.Route.Loops(f.Address()) { // the open sessions have the accounts of another host
@@ -122,7 +124,7 @@ func (p *Port) FollowSource(ctx context.Context) error {
 		avoided = avoids
 		settings := p.Fleet.Store.Now() // before the target, as Follow requires
 		f.Target(p.Primary())
-		drainer.Follow(settings)
+		p.drainer.Follow(settings)
 		p.notePort()
 		if !p.Fleet.Host.Link().Followed {
 			f.Suspect()
@@ -131,11 +133,8 @@ func (p *Port) FollowSource(ctx context.Context) error {
 	return nil
 }
 
-// Drain is the first step of a normal stop. All parts still run. p is nil if the node stops early in its start.
+// Drain is the first step of a normal stop. All parts still run.
 func (p *Port) Drain() {
-	if p == nil {
-		return
-	}
 	p.orphans.AnnounceStop()
 	if p.forwarder != nil {
 		p.draining.Store(true)
@@ -152,8 +151,8 @@ const requestDrain = "drain"
 // Drainers implements routing.Ports. A node that has been silent for seconds has closed its connections by itself.
 func (p *Port) Drainers() map[string]routing.AskPort {
 	all := map[string]routing.AskPort{}
-	if own := p.drainer.Load(); own != nil {
-		all[p.Settings.Peers.Name] = own.Answer
+	if p.drainer != nil {
+		all[p.Settings.Peers.Name] = p.drainer.Answer
 	}
 	for _, m := range p.Stream.Cluster().Members() {
 		if m.Up && !m.Self {
@@ -217,7 +216,7 @@ func (p *Port) Status() *primaryproxy.Status {
 		return nil
 	}
 	s := p.forwarder.Status()
-	s.Address, s.Networks = p.address, p.Networks.list.Load().String()
+	s.Address, s.Networks = p.listener.Addr().String(), p.Networks.list.Load().String()
 	return &s
 }
 

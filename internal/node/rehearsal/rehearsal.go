@@ -118,8 +118,7 @@ type Config struct {
 	AvoidsLoopback func() bool
 }
 
-// Rehearsal tries the logins and looks for the hook. Voters, Protecting and LoginFails accept a nil Rehearsal,
-// because other parts start earlier.
+// Rehearsal tries the logins and looks for the hook.
 type Rehearsal struct {
 	Config
 	section meta.Section[*Report]
@@ -339,9 +338,6 @@ func (r *Rehearsal) Ask(ctx context.Context) {
 
 // Voters returns the reports of the voters that are up, and of the learners that the source blocks.
 func (r *Rehearsal) Voters() (out []check.Voter) {
-	if r == nil {
-		return nil
-	}
 	for _, m := range r.Stream.Cluster().Members() {
 		switch report, ok := r.section.Of(m.Name); {
 		case m.Learner:
@@ -393,9 +389,6 @@ func (r *Rehearsal) loopbackServers(tried []check.Login) (addresses []string) {
 
 // Protecting implements upload.Config.Protecting. Each new cluster avoids loopback, but only some have a need for it.
 func (r *Rehearsal) Protecting() uint16 {
-	if r == nil {
-		return 0
-	}
 	avoids := r.report.Load().Avoids
 	for _, other := range r.section.All() {
 		avoids = avoids || other.Avoids
@@ -409,7 +402,7 @@ func (r *Rehearsal) Protecting() uint16 {
 
 // LoginFails reports whether the source was unreachable for the last login of the link, or has blocked it.
 func (r *Rehearsal) LoginFails() bool {
-	return r != nil && slices.ContainsFunc(r.report.Load().Logins, func(l check.Login) bool {
+	return slices.ContainsFunc(r.report.Load().Logins, func(l check.Login) bool {
 		return l.Link && (l.Code == check.VoterUnreachable || l.Code == check.VoterBlocked)
 	})
 }
