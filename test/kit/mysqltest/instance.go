@@ -41,7 +41,7 @@ type Options struct {
 	// Copy is a stopped instance of the same or an older flavour. The new one begins with a copy of its data
 	// folder, its server id and its uuid. So several tests can use what one server has recorded.
 	Copy *Instance
-	// DataDir is a new directory for the data, such as one on another disk. It needs Own. Close does not remove it.
+	// DataDir is a new or empty directory for the data, as on another disk. It needs Own. Close does not remove it.
 	DataDir string
 	// Own makes Start launch a server that no other test has used or will use: see Pooled.
 	Own bool

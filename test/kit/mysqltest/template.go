@@ -141,7 +141,7 @@ func asRoot() []string {
 // copyTree copies a folder, sharing blocks where the file system can. It leaves out blocks of
 // zeros, which are the largest part of a new server's files.
 func copyTree(ctx context.Context, from, to string) error {
-	cmd := exec.CommandContext(ctx, "cp", "-R", "--preserve=mode", "--reflink=auto", "--sparse=always", from, to)
+	cmd := exec.CommandContext(ctx, "cp", "-RT", "--preserve=mode", "--reflink=auto", "--sparse=always", from, to)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("copy %s: %w: %s", from, err, lastLines(string(out), 3))

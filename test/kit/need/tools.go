@@ -44,6 +44,7 @@ func Tools() []Tool {
 		{"ip", "iproute2", "network partitions"},
 		{"nft", "nftables", "network partitions"},
 		{"mkfs.ext4", "e2fsprogs", "disks that hang or lose power"},
+		{"btrfs", "btrfs-progs", "snapshots of a data directory"},
 		{"chromium", "chromium", "the console"},
 		{"age", "age", "a backup without kingbus"},
 		{"zstd", "zstd", "a backup without kingbus"},
