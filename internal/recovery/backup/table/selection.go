@@ -199,9 +199,7 @@ func (sel *Selection) notePrograms(s *session, wanted map[lexer.TableName]bool) 
 			return true
 		})
 	}
-	for _, n := range sorted(related) {
-		sel.Related = append(sel.Related, n)
-	}
+	sel.Related = append(sel.Related, sorted(related)...)
 }
 
 // Detach drops the foreign keys with which other tables refer to Tables. Those tables keep their old rows, so their
