@@ -24,7 +24,8 @@ create() {
 	mkdir -p "/mnt/over/$name"/{up,work} "/mnt/$name"
 	mount -t overlay "$name" -o "lowerdir=$debian,upperdir=/mnt/over/$name/up,workdir=/mnt/over/$name/work" "/mnt/$name"
 	ip netns add "$name"
-	ip link add "$name" type veth peer name eth0 netns "$name"
+	# A machine that replaces another one must never answer with a second MAC address, which its peers would cache.
+	ip link add "$name" type veth peer name eth0 address "$(printf 02:00:00:00:00:%02x "${address[$name]}")" netns "$name"
 	ip link set "$name" master switch up
 	ip -n "$name" address add "10.77.0.${address[$name]}/24" dev eth0
 	ip -n "$name" link set eth0 up

@@ -65,7 +65,6 @@ new_machine() {
 
 configure() {
 	local name=$1 root=/mnt/$1
-	ip -n "$name" link set eth0 address "02:00:00:00:00:0${address[$name]}"
 	sed -i "s/.* $name\$/127.0.1.1 $name/" "$root/etc/hosts" # as Debian's installer does
 	systemd-id128 new >"$root/etc/machine-id"
 	cp /mnt/ssh/{key,ssh_config} "$root/etc/ssh"
