@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"slices"
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -94,6 +95,17 @@ func logsNewest(executed, purged, known gtid.Set) bool {
 const loadAgain = "restore the backup again into an empty server that has event_scheduler=OFF. Load it, and create " +
 	"accounts, with sql_log_bin = OFF (MySQL Shell: skipBinlog). Then give --backup-gtids with the backup's file"
 
+// neverHad refuses a server with unknown transactions. If a source of the cluster has committed them, they have come
+// with the backup, so another load would not help.
+func neverHad(unknown, known gtid.Set) error {
+	next := loadAgain
+	if slices.ContainsFunc(unknown.SIDs(), func(sid gtid.SID) bool { return !known.Last(sid).IsZero() }) {
+		next = "if the server has started on a snapshot of a source, use a replica's snapshot, or an older one. Keep " +
+			"this one, which may have the last copy of these transactions. Otherwise, " + next
+	}
+	return refuse(next, "it has transactions that kingbus never had: %s", brief(unknown))
+}
+
 // compare refuses a server whose gtid_executed is not that of the backup.
 func (b Backup) compare(st looked, known gtid.Set) error {
 	set := "if the whole backup was restored, and nothing has changed the data since, run this on the server: " +
@@ -104,7 +116,7 @@ func (b Backup) compare(st looked, known gtid.Set) error {
 		return refuse("if the server has replicated since, give --backup-gtids "+AsServer+". Otherwise, "+set,
 			"its gtid_slave_pos is '%s', and the backup has %s", brief(st.Executed), brief(b.GTIDs))
 	case !known.ContainsSet(more):
-		return refuse(loadAgain, "it has transactions that kingbus never had: %s", brief(more.Subtract(known)))
+		return neverHad(more.Subtract(known), known)
 	case !more.IsEmpty() && lacks.IsEmpty():
 		// The GTIDs look the same on a server that has kept them from before a load.
 		return refuse("xtrabackup's file can lag behind its copy. If this is such a copy with only its own binlog "+

@@ -11,6 +11,21 @@ import (
 
 // TestConfirm: a replay begins only if something confirms the server's gtid_executed, which is 1-4
 // here.
+// TestNeverHad: another load does not help against commits that have come with a snapshot.
+func TestNeverHad(t *testing.T) {
+	r := newRig(t)
+	for more, ofSource := range map[string]bool{sourceUUID + ":1-99": true, serverUUID + ":1": false} {
+		r.server.executed, r.server.purged, r.server.setBy = sourceUUID+":1-4,"+more, sourceUUID+":1-4", "DYNAMIC"
+		to := at(8)
+		to.Backup.AsServer = true
+		_, err := r.Plan(t.Context(), target, to)
+		var why *Refusal
+		if !errors.As(err, &why) || strings.Contains(why.Next, "use a replica's snapshot") != ofSource {
+			t.Errorf("%s: got %+v", more, err)
+		}
+	}
+}
+
 func TestConfirm(t *testing.T) {
 	r := newRig(t)
 	well := *r.server

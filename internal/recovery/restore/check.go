@@ -41,7 +41,7 @@ func (r *Restorer) check(
 		return k, err
 	}
 	if own := st.OwnLogged; !own.IsEmpty() {
-		return k, refuse(loadAgain, "it has transactions that kingbus never had: %s", brief(own))
+		return k, neverHad(own, known)
 	}
 	if err := backup.confirm(st, origin, known); err != nil {
 		found.add(err)
@@ -128,7 +128,7 @@ func (r *Restorer) fits(ctx context.Context, st looked, place stream.Place) erro
 		return nil
 	}
 	if own := more.Subtract(r.known()); !own.IsEmpty() {
-		return refuse(loadAgain, "it has transactions that kingbus never had: %s", brief(own))
+		return neverHad(own, r.known())
 	}
 	when := ""
 	newest, err := r.Binlog.Find(ctx, stream.Target{Executed: st.Executed})
