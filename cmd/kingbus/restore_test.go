@@ -40,6 +40,15 @@ func TestRestoreFlags(t *testing.T) {
 		"replay r1 --to=2h":                   "--user NAME",
 		"replay r1 --to=backup":               "restore into DIR",
 		"replay r1 --server=r2":               "unknown flag: --server",
+
+		"into d --in-place --to=backup":            "uses no backup",
+		"into d --in-place --to=2h --backup=b":     "uses no backup",
+		"into d --in-place --to=2h --variable=a=1": "--variable needs NAME=VALUE",
+		"into d --to=2h --confirm-clone":           "needs --in-place",
+		"table a.b --from-dir=d":                   "needs --in-place",
+		"table a.b --in-place":                     "--from-dir DIR",
+		"--into d --to=2h --in-place --from-dir=e": "cannot be used with --into",
+		on + "--to=2h --in-place":                  "needs `kingbus restore into`",
 	} {
 		r := call(t, nil, append([]string{"restore"}, strings.Fields(args)...)...)
 		if r.code != cli.ExitUsage || !strings.Contains(r.stderr, want) {

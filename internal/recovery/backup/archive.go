@@ -26,6 +26,7 @@ type Archive struct {
 	binlog   *standalone.Binlog // nil after OpenBackups
 	restorer *restore.Restorer
 	oldest   string // the oldest binlog file; Test sets it
+	lent     bool   // the next Close is that of a borrower
 	backups  *backups.Store
 	state    func(context.Context) (archive.State, error)
 	settings func(context.Context) (meta.Settings, error)
@@ -63,10 +64,17 @@ func (a *Archive) readBack(ctx context.Context, from binlog.Position) error {
 
 // Close removes the temporary files.
 func (a *Archive) Close() error {
-	if a.alone() {
+	if a.alone() || a.lent {
+		a.lent = false
 		return nil
 	}
 	return a.binlog.Close()
+}
+
+// lend is a CreateConfig.Open that shares this view, because each new one would load the newest binlog file.
+func (a *Archive) lend(context.Context) (*Archive, error) {
+	a.lent = true
+	return a, nil
 }
 
 // Catalogue returns the binlog.

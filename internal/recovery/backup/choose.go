@@ -26,6 +26,8 @@ type Request struct {
 	Moment restore.Moment
 	// Backup is the ID of the backup, or "" for the newest one that leads to the moment.
 	Backup string
+	// Clone takes the place of a backup, unless it is nil. The restore changes it.
+	Clone *Clone
 	// Since is the ID of the backup that a test restores, or "".
 	Since string
 	// CatchUp means that tests of later backups follow, so a test replays no binlog after its backup.
@@ -52,6 +54,8 @@ type Request struct {
 // Plan says from which backup a server is restored, and what it will have.
 type Plan struct {
 	Backup string `json:"backup"`
+	// Clone is the directory of a restore in place, which has no Backup.
+	Clone string `json:"clone,omitempty"`
 	// Server says where the backup was copied from.
 	Server string `json:"backup_server"`
 	// Committed is the time of the backup's data.
@@ -99,7 +103,8 @@ type choice struct {
 	goal    restore.Goal
 	// accept returns why the caller cannot use a backup that fits. It may be nil.
 	accept func(*Plan) error
-	tests  bool // it is part of a test
+	tests  bool     // it is part of a test
+	clone  *inPlace // nil unless the request has a Clone
 
 	listed  []backups.Backup // the recent ones, or all of the archive
 	older   bool             // the others are still to be listed
@@ -139,14 +144,19 @@ func (a *Archive) choose(ctx context.Context, r Request) (c *choice, err error) 
 	if a.alone() {
 		return c, nil
 	}
-	c.goal, err = a.restorer.Locate(c.searching(ctx), r.Moment)
+	return c, c.locate(ctx)
+}
+
+// locate finds the goal.
+func (c *choice) locate(ctx context.Context) (err error) {
+	c.goal, err = c.from.restorer.Locate(c.searching(ctx), c.Moment)
 	switch {
 	case errors.As(err, new(*history.AmbiguousError)):
 		err = fmt.Errorf("%w; choose one with --history", err)
-	case errors.Is(err, stream.ErrPurged) && !errors.As(err, new(*restore.Refusal)):
+	case errors.Is(err, stream.ErrPurged) && !errors.As(err, new(*restore.Refusal)) && c.clone == nil:
 		err = fmt.Errorf("%w; `kingbus backup list` shows what can be restored", err)
 	}
-	return c, err
+	return err
 }
 
 // searching returns a context that shows the progress of a search in the archive.
@@ -216,6 +226,11 @@ func (c *choice) judge(ctx context.Context, p *Plan) error {
 	chosen.Manifest = p.manifest // even if the listing lacks it
 	p.LastTest, p.Proof = lastMeasured(listed), proofOf(listed, *p)
 	p.Doubt("backup", slices.Concat(chosen.Doubts(), failedTest(listed, p.Backup))...)
+	return c.check(ctx, p, c.Planned)
+}
+
+// check is the part of judge that also applies to a clone. announce may be nil.
+func (c *choice) check(ctx context.Context, p *Plan, announce func(Plan)) error {
 	if !c.from.alone() {
 		p.Doubt("upgrade", upgraded(*p, c.from.restorer.Archive.Files(), c.from.status().Source.Version)...)
 	}
@@ -239,10 +254,18 @@ func (c *choice) judge(ctx context.Context, p *Plan) error {
 			return err
 		}
 	}
-	if c.Planned != nil {
-		c.Planned(*p)
+	if announce != nil {
+		announce(*p)
 	}
 	return nil
+}
+
+// details returns those of a plan's backup. A clone has none.
+func (c *choice) details(ctx context.Context, p Plan) (backups.Details, error) {
+	if p.Clone != "" {
+		return backups.Details{}, nil
+	}
+	return c.from.backups.Details(ctx, p.manifest)
 }
 
 // noSpace says that the directory cannot take a backup and its binlog.
@@ -284,6 +307,11 @@ func binlogBetween(files stream.Files, from, to binlog.Position) uint64 {
 
 // Plan chooses a backup, and checks that this machine can restore it. It changes nothing.
 func (a *Archive) Plan(ctx context.Context, r Request) (Plan, error) {
+	if r.Clone != nil {
+		c, p, err := a.planClone(ctx, r, nil)
+		c.clone.close()
+		return p, err
+	}
 	c, err := a.choose(ctx, r)
 	if err != nil {
 		return Plan{}, err

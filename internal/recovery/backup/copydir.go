@@ -72,11 +72,16 @@ func (c CreateConfig) judgeDirectory(ctx context.Context, program scratch.Progra
 	if h, err = readHanded(dir); err != nil {
 		return "", h, err
 	}
-	if why := scratch.Unconfined(); why != "" && c.RunAs == "" && !version.IsMariaDB(h.version) {
-		return "", h, fmt.Errorf("%s. The copy may name tablespaces of the original. With --run-as, name a user who "+
+	return dir, h, checkConfined(c.RunAs, h.version)
+}
+
+// checkConfined refuses a copy whose server could change the files of the original.
+func checkConfined(runAs, release string) error {
+	if why := scratch.Unconfined(); why != "" && runAs == "" && !version.IsMariaDB(release) {
+		return fmt.Errorf("%s. The copy may name tablespaces of the original. With --run-as, name a user who "+
 			"cannot write to the files of any server on this machine", why)
 	}
-	return dir, h, nil
+	return nil
 }
 
 // takeDirectory judges a user's copy. Only then does it change the copy, so that it starts without a binlog.

@@ -35,7 +35,7 @@ func (c *creation) noteEvents(ctx context.Context, conn mysqlctl.Conn) error {
 
 // ranAtSource returns which events ran at the source at the moment, as far as that is known.
 func (c *choice) ranAtSource(ctx context.Context, r *Restored) (restore.Events, error) {
-	d, err := c.from.backups.Details(ctx, r.Plan.manifest)
+	d, err := c.details(ctx, r.Plan)
 	if err != nil {
 		return nil, err
 	}

@@ -93,7 +93,7 @@ func (r *Restored) addKeyring(ctx context.Context) (err error) {
 	if err := r.Stop(ctx); err != nil {
 		return err
 	}
-	path := filepath.Join(r.dataDir(), scratch.KeyringFor(r.config.Plugins))
+	path := filepath.Join(r.data, scratch.KeyringFor(r.config.Plugins))
 	if err := r.config.Owner.WriteFile(path, ""); err != nil {
 		return err
 	}

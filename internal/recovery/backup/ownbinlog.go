@@ -19,4 +19,4 @@ func withBinlog(cfg *scratch.Config) {
 }
 
 // BinlogFiles returns the pattern of the files that the server writes with Request.Binlog.
-func (r *Restored) BinlogFiles() string { return filepath.Join(r.dataDir(), ownBinlog+".*") }
+func (r *Restored) BinlogFiles() string { return filepath.Join(r.data, ownBinlog+".*") }

@@ -30,8 +30,9 @@ type Restored struct {
 	// Selection is set if only its tables have the rows of the moment.
 	Selection *table.Selection
 
-	dir     *scratch.Dir
-	release func() // ends the hold on the backup
+	dir     *scratch.Dir // nil for a clone, whose data stay
+	data    string       // the data directory
+	release func()       // ends the hold on the backup; nil after Close
 	config  scratch.Config
 	// lacks is an errLacksPlugin, or nil if the server has all plugins of the original.
 	lacks error
@@ -43,6 +44,9 @@ type Restored struct {
 // Start chooses a backup, unpacks it into a temporary directory, and replays the binlog. Call Close unless
 // there is an error.
 func (a *Archive) Start(ctx context.Context, r Request) (*Restored, error) {
+	if r.Clone != nil {
+		return a.startClone(ctx, r)
+	}
 	c, err := a.choose(ctx, r)
 	if err != nil {
 		return nil, err
@@ -59,6 +63,9 @@ func (a *Archive) Start(ctx context.Context, r Request) (*Restored, error) {
 
 // restore starts a server on the backup of a plan, or on an older one if that is corrupt. Then it replays.
 func (c *choice) restore(ctx context.Context, p Plan) (*Restored, error) {
+	if c.clone != nil {
+		return c.restoreClone(ctx, p)
+	}
 	r, err := c.start(ctx, p)
 	for backups.IsDamaged(err) {
 		c.pass(p.Backup, err)
@@ -86,6 +93,7 @@ func (c *choice) start(ctx context.Context, p Plan) (_ *Restored, err error) {
 	if r.dir, err = scratch.NewDir(c.Dir, c.owner); err != nil {
 		return nil, err
 	}
+	r.data = filepath.Join(r.dir.Path, "data")
 	// Read-only credentials cannot hold a backup. If retention then removes it, the restore fails.
 	r.release, _ = c.from.backups.Hold(ctx, p.Backup)
 	defer func() {
@@ -93,10 +101,10 @@ func (c *choice) start(ctx context.Context, p Plan) (_ *Restored, err error) {
 			err = errors.Join(err, r.Close())
 		}
 	}()
-	if err := os.Mkdir(r.dataDir(), 0o700); err != nil {
+	if err := os.Mkdir(r.data, 0o700); err != nil {
 		return nil, err
 	}
-	err = c.from.backups.Get(ctx, p.manifest, r.dataDir(), func(done, all uint64) {
+	err = c.from.backups.Get(ctx, p.manifest, r.data, func(done, all uint64) {
 		c.Progress("fetching the backup", "", done, all)
 	})
 	if err != nil {
@@ -107,7 +115,7 @@ func (c *choice) start(ctx context.Context, p Plan) (_ *Restored, err error) {
 	}
 	c.Progress("starting a scratch server", "", 0, 0)
 	r.config = scratch.Config{
-		Program: c.program, Owner: c.owner, DataDir: r.dataDir(), Options: p.manifest.Options,
+		Program: c.program, Owner: c.owner, DataDir: r.data, Options: p.manifest.Options,
 		Plugins: p.manifest.Plugins, Args: replayOptions(p),
 	}
 	if c.Binlog {
@@ -177,7 +185,7 @@ func (c *choice) replay(ctx context.Context, r *Restored) error {
 func (c *choice) replayAll(ctx context.Context, r *Restored) error {
 	doubts, err := c.from.replay(c.searching(ctx), r.Server, c.goal, c.Progress)
 	r.Doubts = append(r.Doubts, doubts...)
-	if errors.Is(err, restore.ErrNoKeyring) && scratch.Keyring(r.dataDir()) == "" {
+	if errors.Is(err, restore.ErrNoKeyring) && scratch.Keyring(r.data) == "" {
 		c.Progress("restarting the scratch server with a keyring", "", 0, 0)
 		if err = r.addKeyring(ctx); err == nil {
 			doubts, err = c.from.replay(c.searching(ctx), r.Server, c.goal, c.Progress)
@@ -192,20 +200,17 @@ func (c *choice) replayAll(ctx context.Context, r *Restored) error {
 
 func (r *Restored) hasDoubt(d restore.Doubt) bool { return slices.Contains(r.Doubts.Texts(), d.Text) }
 
-func (r *Restored) dataDir() string { return filepath.Join(r.dir.Path, "data") }
-
-// Close kills the server, and removes its directory. It is idempotent.
+// Close kills the server, and removes its directory, unless that is a clone. It is idempotent.
 func (r *Restored) Close() (err error) {
-	if r.dir == nil {
+	if r.release == nil {
 		return nil
 	}
 	if r.Server != nil {
 		err = r.Server.Close()
 	}
 	r.release()
-	err = errors.Join(err, r.dir.Remove())
-	r.dir = nil
-	return err
+	r.release = nil
+	return errors.Join(err, r.dir.Remove())
 }
 
 // replayOptions returns the options of a server that needs no durability before its clean shutdown.

@@ -112,7 +112,7 @@ func (f futureServer) remedy() string {
 
 // advise says which keys and plugins the server needs that its data directory does not give it.
 func (f futureServer) advise(ctx context.Context, r *Restored, c mysqlctl.Conn, o *Outcome) (err error) {
-	if o.Keyring, err = neededKeyring(ctx, c, r.dataDir()); err != nil {
+	if o.Keyring, err = neededKeyring(ctx, c, r.data); err != nil {
 		return err
 	}
 	if o.Keyring != "" {
@@ -200,7 +200,7 @@ func (f futureServer) checkOutside() (err error) {
 		}
 	}
 	index := cmp.Or(f.options["log_bin_index"], f.options["log_bin"])
-	if !filepath.IsAbs(index) {
+	if !filepath.IsAbs(index) || f.isTarget(filepath.Dir(index)) { // the result has no binlog
 		return err
 	}
 	for _, file := range []string{index, strings.TrimSuffix(index, filepath.Ext(index)) + ".index"} {

@@ -40,6 +40,8 @@ type Outcome struct {
 	Keyring string `json:"keyring,omitempty"`
 	// Options is an option file in Dir with the settings of the original server, or "". No server reads it there.
 	Options string `json:"options_file,omitempty"`
+	// OldFiles is a pattern for the logs and the settings of a clone, which the restore has renamed.
+	OldFiles string `json:"old_files,omitempty"`
 	// XA are the prepared XA transactions.
 	XA []string `json:"prepared_xa,omitempty"`
 	// Warnings are those that the plan could not know.
@@ -51,10 +53,14 @@ type Outcome struct {
 	lacking []string
 }
 
-// RestoreInto leaves a data directory with the data of a moment. It does not use Request.Dir.
+// RestoreInto leaves a data directory with the data of a moment. It does not use Request.Dir. A Request.Clone
+// must name the same directory.
 func (a *Archive) RestoreInto(ctx context.Context, r Request, into Into) (o Outcome, err error) {
 	if into.Dir, err = filepath.Abs(into.Dir); err != nil {
 		return o, err
+	}
+	if r.Clone != nil {
+		return a.restoreInPlace(ctx, r, into)
 	}
 	o.Dir, r.Dir = into.Dir, into.Dir
 	t := &target{path: into.Dir}
@@ -94,18 +100,24 @@ func (a *Archive) RestoreInto(ctx context.Context, r Request, into Into) (o Outc
 			OrAlone(err).Error(), t.path)
 	}
 	o.Done = true
-	if into.Unit == "" {
-		return o, nil
+	err = future.start(ctx, u, r.Progress, &o)
+	return o, err
+}
+
+// start starts the unit on a complete directory, if there is a unit.
+func (f futureServer) start(ctx context.Context, u unit, show Progress, o *Outcome) error {
+	if f.Unit == "" {
+		return nil
 	}
-	if err := future.checkStart(o.Keyring); err != nil {
-		return o, fmt.Errorf("%s is complete, but %w", t.path, err)
+	if err := f.checkStart(o.Keyring); err != nil {
+		return fmt.Errorf("%s is complete, but %w", f.Dir, err)
 	}
-	r.Progress("starting "+into.Unit, "", 0, 0)
+	show("starting "+f.Unit, "", 0, 0)
 	if err := u.start(ctx); err != nil {
-		return o, fmt.Errorf("%s is complete, but %w", t.path, err)
+		return fmt.Errorf("%s is complete, but %w", f.Dir, err)
 	}
 	o.Started = true
-	return o, nil
+	return nil
 }
 
 // fill restores the data, and moves them into a guarded target.
@@ -143,8 +155,8 @@ func (c *choice) fill(ctx context.Context, t *target, future futureServer, o *Ou
 	if err := c.writeVariables(ctx, r, o); err != nil {
 		o.Warnings = append(o.Warnings, "the variables of the original server are not known: "+err.Error())
 	}
-	if err := writeUpgradeInfo(r.dataDir(), c.owner); err != nil {
+	if err := writeUpgradeInfo(r.data, c.owner); err != nil {
 		o.Warnings = append(o.Warnings, "the version of the system tables is not known: "+err.Error())
 	}
-	return t.fill(r.dataDir())
+	return t.fill(r.data)
 }

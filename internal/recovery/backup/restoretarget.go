@@ -66,7 +66,8 @@ func (t *target) check() (remains []string, err error) {
 	}
 	if len(others) > 0 {
 		return nil, fmt.Errorf("%s is not empty: it has %s. A restore replaces nothing: stop the server that uses "+
-			"the directory, and move its contents away", t.path, firstNames(others))
+			"the directory, and move its contents away. For the clone of a snapshot, add --in-place", t.path,
+			firstNames(others))
 	}
 	return remains, nil
 }
@@ -90,7 +91,9 @@ func (t *target) read() (_ []fs.DirEntry, err error) {
 	if info, err := os.Stat(nearest); err == nil && !info.IsDir() {
 		return nil, fmt.Errorf("%s is not a directory", nearest)
 	}
-	if err := syscall.Access(nearest, writeAndEnter); err != nil {
+	if err := syscall.Access(nearest, writeAndEnter); errors.Is(err, syscall.EROFS) {
+		return nil, fmt.Errorf("cannot write into %s: %w. If it is a snapshot, make a writable clone", nearest, err)
+	} else if err != nil {
 		return nil, fmt.Errorf("cannot write into %s: %w; run the command as its owner or as root", nearest, err)
 	}
 	if nearest != t.path {
@@ -104,6 +107,9 @@ func (t *target) read() (_ []fs.DirEntry, err error) {
 	// Other errors mean that the filesystem cannot lock a directory.
 	if err := syscall.Flock(int(t.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, fmt.Errorf("another restore into %s is running: wait for it, or end it", t.path)
+	}
+	if hasFile(t.path, cloneDir) {
+		return nil, errors.New("an earlier restore in place has changed " + t.usedUp())
 	}
 	return os.ReadDir(t.path)
 }

@@ -55,7 +55,7 @@ func switchedOn(version string, active instance.Libraries) map[string]string {
 // as an option file.
 func (c *choice) writeVariables(ctx context.Context, r *Restored, o *Outcome) error {
 	m := r.Plan.manifest
-	d, err := c.from.backups.Details(ctx, m)
+	d, err := c.details(ctx, r.Plan)
 	if err != nil || len(d.Variables) == 0 {
 		return err
 	}
@@ -69,15 +69,15 @@ func (c *choice) writeVariables(ctx context.Context, r *Restored, o *Outcome) er
 		fmt.Fprintf(&list, "%s = %q\n", name, all[name])
 	}
 	const listName, optionsName = "kingbus-variables.txt", "kingbus-options.cnf"
-	if err := scratch.RemoveFiles(r.dataDir(), listName, optionsName); err != nil {
+	if err := scratch.RemoveFiles(r.data, listName, optionsName); err != nil {
 		return err
 	}
-	if err := c.owner.WriteFile(filepath.Join(r.dataDir(), listName), list.String()); err != nil {
+	if err := c.owner.WriteFile(filepath.Join(r.data, listName), list.String()); err != nil {
 		return err
 	}
 	changed := slices.Concat(slices.Collect(maps.Keys(d.Variables)), sysvar.With(sysvar.Start))
 	options := savedOptions(sysvar.Original{Variables: all, MariaDB: m.Server.Maria(), Changed: changed}, o.lacking)
-	if err = c.owner.WriteFile(filepath.Join(r.dataDir(), optionsName), options); err == nil {
+	if err = c.owner.WriteFile(filepath.Join(r.data, optionsName), options); err == nil {
 		o.Options = filepath.Join(o.Dir, optionsName)
 	}
 	return err

@@ -95,7 +95,7 @@ func (c *choice) verifyUnpacked(ctx context.Context, r *Restored) error {
 	if !c.tests && r.Plan.manifest.Pages > 0 {
 		return nil
 	}
-	_, err := verifyDirectory(ctx, r.dataDir(), r.Plan.manifest, c.Progress)
+	_, err := verifyDirectory(ctx, r.data, r.Plan.manifest, c.Progress)
 	if !pages.IsCorrupt(err) {
 		return err
 	}

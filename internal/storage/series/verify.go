@@ -42,9 +42,12 @@ type file struct {
 
 func (f *file) created() time.Time { return time.Unix(int64(f.header.Timestamp), 0) }
 
+// ErrEncrypted is in the error for a file that its server has encrypted.
+var ErrEncrypted = errors.New("is encrypted, and only its server has the key")
+
 func errEncrypted(name string) error {
-	return fmt.Errorf("%s is encrypted, and only its server has the key: "+
-		"leave out --binlog, and read the binlog from that server with --server", name)
+	return fmt.Errorf("%s %w: leave out --binlog, and read the binlog from that server with --server", name,
+		ErrEncrypted)
 }
 
 // readHead reads the first events of a file, once.

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"time"
 
@@ -171,13 +170,9 @@ func (r *backupCreation) setUp() (err error) {
 		return cli.UsageError("--history and --wait cannot be negative")
 	}
 	cfg.Mysqld, cfg.RunAs = r.scratch.mysqld, r.scratch.runAs
-	cfg.WorkDir, cfg.Options = cmp.Or(r.scratch.workDir, scratch.DefaultParent), map[string]string{}
-	for _, option := range r.options {
-		name, value, _ := strings.Cut(option, "=")
-		if name = strings.ReplaceAll(name, "-", "_"); value == "" || !slices.Contains(scratch.Inherited, name) {
-			return cli.UsageError("--variable needs NAME=VALUE, with one of %s", strings.Join(scratch.Inherited, ", "))
-		}
-		cfg.Options[name] = value
+	cfg.WorkDir = cmp.Or(r.scratch.workDir, scratch.DefaultParent)
+	if cfg.Options, err = parseVariables(r.options); err != nil {
+		return err
 	}
 	if len(r.from) > 0 {
 		if r.login.Password, err = cli.ReadSecret(r.p, r.passwordFile); err != nil {

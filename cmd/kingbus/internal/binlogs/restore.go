@@ -88,6 +88,9 @@ func (f *restoreFlags) run(cmd *cobra.Command, kind restoreKind) error {
 	if err = f.fromBackup.checkMoment(cmd, kind, f.to, err); err != nil {
 		return cli.WithCode(cli.ExitUsage, err)
 	}
+	if err := f.fromBackup.checkClone(cmd, kind); err != nil {
+		return cli.WithCode(cli.ExitUsage, err)
+	}
 	if plan.SkipGTIDs, err = skipGTIDs(f.skip); err != nil {
 		return cli.UsageError("--skip-gtid: %w", err)
 	}

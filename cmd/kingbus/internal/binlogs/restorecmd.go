@@ -30,7 +30,11 @@ ALTER EVENT enables it again. If the command is interrupted, run it again. Until
 finished, no server can start on DIR.
 
 To make a new replica, give --to latest and --replica. Start the server, or let --start do that.
-Then run "kingbus server prepare" with only that server's name, which starts its replication.`
+Then run "kingbus server prepare" with only that server's name, which starts its replication.
+
+With --in-place, DIR has a writable clone of a volume snapshot, which takes the place of the
+backup. The command changes that clone, and copies nothing, so its time does not grow with the
+size of the data. If it is interrupted, make a new clone.`
 
 const restoreTableHelp = `Restore tables from a backup and the binlog, and copy them into the running source (your
 primary). By default, you get them as they were just before their last DROP or TRUNCATE. NAME is
@@ -44,7 +48,10 @@ such as DDL, it replays the binlog for all tables, and says why. It then shows t
 it has found, and asks before it copies them.
 
 It never replaces or fills an existing table. So after a TRUNCATE, or to restore an older state
-beside the present one, give the copy another name with --as.`
+beside the present one, give the copy another name with --as.
+
+With --from-dir DIR --in-place, the command takes a writable clone of a volume snapshot instead
+of a backup. It uses the clone up, so no server can start on DIR afterwards.`
 
 const restoreReplayHelp = `Replay the binlog on a spare server, on which you have restored a backup of your own.
 It may come from xtrabackup, CLONE, MySQL Shell, mydumper, mysqldump, mariadb-dump or mariadb-backup.
@@ -99,14 +106,15 @@ func restoreIntoCommand(p cli.Process) *cobra.Command {
 		Long:  restoreIntoHelp,
 		Example: `  kingbus restore into /var/lib/mysql --to 2026-12-01T12:00:00 --start mysql
   kingbus restore into /var/lib/mysql --before-gtid 3e11fa47-71ca-11e1-9e33-c80aa9429562:23
-  kingbus restore into /var/lib/mysql --to latest --start mariadb --replica`,
+  kingbus restore into /var/lib/mysql --to latest --start mariadb --replica
+  kingbus restore into /mnt/clone --in-place --to 2026-12-01T12:00:00`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
 	}
 	f := addRestoreFlags(cmd, p)
 	keepRestoreFlags(cmd, map[string]string{"config": "settings `FILE` with the archive (default " + cli.Packaged +
 		")"},
-		"backup", "start", "replica", "mysqld", "run-as")
+		"backup", "start", "replica", "in-place", "confirm-clone", "variable", "wait", "mysqld", "run-as")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f.fromBackup.into.Dir = args[0]
 		return f.run(cmd, intoDirectory)
@@ -121,7 +129,8 @@ func restoreTableCommand(p cli.Process) *cobra.Command {
 		Long:  restoreTableHelp,
 		Example: `  kingbus restore table shop.orders shop.items --user dba
   kingbus restore table 'shop.*' --user dba
-  kingbus restore table shop.orders --to 2h --as orders_old --server db1 --user dba`,
+  kingbus restore table shop.orders --to 2h --as orders_old --server db1 --user dba
+  kingbus restore table shop.orders --from-dir /mnt/clone --in-place --user dba`,
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -129,8 +138,10 @@ func restoreTableCommand(p cli.Process) *cobra.Command {
 	keepRestoreFlags(cmd, map[string]string{
 		"user":   "an administrator of the source",
 		"ssl-ca": "file with the CA certificates (PEM) that may sign the source's certificate",
-	}, append([]string{"as", "exclude", "yes", "user", "password-file", "server", "ssl-ca", "backup", "work-dir",
-		"full-replay", "mysqld", "run-as"}, cli.AskSettings...)...)
+	}, append([]string{
+		"as", "exclude", "yes", "user", "password-file", "server", "ssl-ca", "backup", "work-dir", "full-replay",
+		"from-dir", "in-place", "confirm-clone", "variable", "wait", "mysqld", "run-as",
+	}, cli.AskSettings...)...)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f.tables.names = args
 		return f.run(cmd, ofTables)

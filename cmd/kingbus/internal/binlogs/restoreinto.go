@@ -28,6 +28,10 @@ type backupRestore struct {
 	scratch scratchFlags
 	into    backup.Into
 	id      string
+	// clone counts only with inPlace. variables are its options.
+	clone     backup.Clone
+	inPlace   bool
+	variables []string
 	// alone means that the backup is restored without the binlog.
 	alone bool
 	// moment has the flags that all restores share. It names no moment without --to and --before-gtid.
@@ -43,9 +47,44 @@ func backupRestoreFlags(cmd *cobra.Command, out cli.Printer, archive *archiveRes
 	flags.StringVar(&b.id, "backup", "", "use the backup with this `ID` (default: the newest one that fits)")
 	flags.StringVar(&b.into.Unit, "start", "", "start this systemd `unit` at the end, like mysql")
 	flags.BoolVar(&b.into.Replica, "replica", false, "the server will be a replica of this cluster")
+	flags.BoolVar(&b.inPlace, "in-place", false, "DIR has a writable clone of a snapshot: change it, instead of "+
+		"fetching a backup")
+	flags.StringVar(&b.clone.Dir, "from-dir", "", "with --in-place: `DIR` with the clone, which the command uses up")
+	flags.BoolVar(&b.clone.Confirmed, "confirm-clone", false, "with --in-place: DIR is a clone, although it is the "+
+		"data directory of this machine's server")
+	flags.StringArrayVar(&b.variables, "variable", nil,
+		"with --in-place: `NAME=VALUE` of the snapshot's server, such as lower_case_table_names=1")
+	b.clone.Wait = archiveWait
+	flags.Var((*cli.DurationValue)(&b.clone.Wait), "wait",
+		"with --in-place: how long the archive may lack the newest transactions of the snapshot")
 	b.scratch.add(flags)
 	return b
 }
+
+// checkClone checks the flags of a restore in place.
+func (b *backupRestore) checkClone(cmd *cobra.Command, kind restoreKind) (err error) {
+	switch {
+	case !b.inPlace:
+		return refuseFlags(cmd, "needs --in-place, which allows the command to change the clone of a snapshot",
+			"from-dir", "confirm-clone", "variable", "wait")
+	case kind == onSpareServer:
+		return errors.New("--in-place needs `kingbus restore into` or `kingbus restore table`")
+	case b.alone || cmd.Flags().Changed("backup"):
+		return errors.New("--in-place uses no backup: leave out --backup, and name a moment, such as --to latest")
+	case kind == ofTables && b.clone.Dir == "":
+		return errors.New("--in-place needs the clone of a snapshot: --from-dir DIR")
+	case b.clone.Wait < 0:
+		return errors.New("--wait cannot be negative")
+	case kind == intoDirectory:
+		b.clone.Dir = b.into.Dir
+	}
+	b.clone.Options, err = parseVariables(b.variables)
+	return err
+}
+
+// onlyAStart ends the dry run of a restore in place.
+const onlyAStart = "dry run: nothing was changed. Only a start of the clone shows whether its recovery succeeds, its " +
+	"exact GTIDs, and whether a MySQL has tablespaces outside of it"
 
 // refuseFlags returns a usage error if one of the flags was given. The reason follows its name.
 func refuseFlags(cmd *cobra.Command, reason string, names ...string) error {
@@ -89,7 +128,8 @@ func (b *backupRestore) momentText() string {
 // run restores into a directory.
 func (b *backupRestore) run(cmd *cobra.Command) error {
 	err := refuseFlags(cmd, "cannot be used with --into, which runs a server of its own in that directory",
-		"server", "user", "password-file", "ssl-ca", "backup-gtids", "replicate-from", "mysql-listen", "work-dir")
+		"server", "user", "password-file", "ssl-ca", "backup-gtids", "replicate-from", "mysql-listen", "work-dir",
+		"from-dir")
 	switch {
 	case err != nil:
 		return err
@@ -110,6 +150,9 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 	}
 	o, err := from.RestoreInto(ctx, request, b.into)
 	b.endProgress()
+	if b.inPlace && b.into.DryRun && err == nil {
+		fmt.Fprintln(b.out.Steps(), onlyAStart)
+	}
 	if o.Done {
 		b.printOutcome(b.out.Steps(), o)
 		printDoubts(b.out.Steps(), o.Doubts)
@@ -152,13 +195,26 @@ func (b *backupRestore) open(ctx context.Context, cmd *cobra.Command) (*backup.A
 func (b *backupRestore) request() (r backup.Request, err error) {
 	r = backup.Request{Backup: b.id, Dir: b.scratch.workDir, Mysqld: b.scratch.mysqld, RunAs: b.scratch.runAs}
 	r.Progress, b.endProgress = backupProgress(b.out.Process)
+	if b.inPlace {
+		r.Clone = &b.clone
+		r.Clone.Say = func(text string) {
+			b.endProgress()
+			fmt.Fprintln(b.out.Steps(), cli.Printable(text))
+		}
+	}
 	moment := b.momentText()
 	r.Planned = func(p backup.Plan) {
 		b.endProgress()
 		w := tabwriter.NewWriter(b.out.Steps(), 0, 8, 2, ' ', 0)
-		fmt.Fprintf(w, "backup\t%s, %s, %s\n", p.Backup, scratch.Release(p.Version), config.FormatSize(p.Size))
-		fmt.Fprintf(w, "copied from\t%.300s\n", cli.Printable(p.Server))
-		fmt.Fprintf(w, "its data are from\t%s\n", zoned(p.Committed))
+		if b.inPlace {
+			fmt.Fprintf(w, "clone\t%s, %s\n", cli.Printable(p.Clone), scratch.Release(p.Version))
+		} else {
+			fmt.Fprintf(w, "backup\t%s, %s, %s\n", p.Backup, scratch.Release(p.Version), config.FormatSize(p.Size))
+			fmt.Fprintf(w, "copied from\t%.300s\n", cli.Printable(p.Server))
+		}
+		if !p.Committed.IsZero() {
+			fmt.Fprintf(w, "its data are from\t%s\n", zoned(p.Committed))
+		}
 		if b.alone {
 			fmt.Fprintf(w, "its GTIDs\t%s\nmoment\t%s\n", p.Executed.Line(), moment)
 			printWarnings(w, p.Warnings, nil)
@@ -168,8 +224,10 @@ func (b *backupRestore) request() (r backup.Request, err error) {
 		if p.Replay != nil {
 			fmt.Fprintf(w, "replay\t%s\n", wayText(p.Replay))
 		}
-		fmt.Fprintf(w, "tests\t%s\n", p.ProofText())
-		fmt.Fprintf(w, "time and disk\t%s\n", backup.CostText(p.LastTest))
+		if !b.inPlace {
+			fmt.Fprintf(w, "tests\t%s\n", p.ProofText())
+			fmt.Fprintf(w, "time and disk\t%s\n", backup.CostText(p.LastTest))
+		}
 		_ = w.Flush() // a lost terminal must not end the restore
 	}
 	r.Moment, err = admin.MomentOf(b.moment)
@@ -191,6 +249,10 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 		state = b.into.Unit + " is running"
 	}
 	fmt.Fprintf(out, "%s is restored. %s\n", o.Dir, state)
+	if o.OldFiles != "" {
+		fmt.Fprintf(out, "the snapshot's binlog, relay logs, persisted variables and certificates are now %s. No "+
+			"server reads them. Delete them when you have checked the result\n", o.OldFiles)
+	}
 	if len(o.Events) > 0 {
 		fmt.Fprintf(out, "disabled scheduled events: %s\n", cli.Printable(strings.Join(o.Events, ", ")))
 	}
@@ -208,8 +270,12 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 		return
 	}
 	if len(o.Events) > 0 {
+		lacking := ", which the saved settings lack"
+		if b.inPlace { // it saves none
+			lacking = ""
+		}
 		fmt.Fprintln(out, "if the server becomes a source, enable them again: ALTER DEFINER = … EVENT … ENABLE. "+
-			"They run only with event_scheduler = ON, which the saved settings lack")
+			"They run only with event_scheduler = ON"+lacking)
 	}
 	for _, xid := range o.XA {
 		fmt.Fprintf(out, "WARNING: the XA transaction %s is prepared. It keeps its locks until XA COMMIT or "+

@@ -240,6 +240,9 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 		}
 		t.result.Doubts = t.result.Plan.Doubts
 		t.out.Process.DoubtIf(len(t.result.Doubts) > 0, cli.NotExact)
+		if t.inPlace {
+			return t.out.Result(t.result, onlyAStart)
+		}
 		return t.out.Result(t.result, "dry run: nothing was restored. The command shows the tables after the replay, "+
 			"and then asks")
 	}
@@ -251,6 +254,10 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 		return err
 	}
 	t.endProgress()
+	if t.inPlace {
+		fmt.Fprintf(t.out.Steps(), "this command uses the clone up: delete %s when it has ended\n",
+			cli.Printable(old.Plan.Clone))
+	}
 	if t.wanted.Selection = old.Selection; old.Selection != nil {
 		fmt.Fprintln(t.out.Steps(), "replayed only the rows of", someTables(old.Plan.Replay.Tables))
 	}

@@ -1,8 +1,12 @@
 package binlogs
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/spf13/pflag"
 
+	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/recovery/backup/scratch"
 )
 
@@ -15,4 +19,18 @@ func (s *scratchFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&s.runAs, "run-as", "", "`user` of the scratch server if kingbus runs as root "+
 		"(default: the owner of the data, or mysql)")
 	f.StringVar(&s.workDir, "work-dir", scratch.DefaultParent, "`directory` for the temporary copy of the data")
+}
+
+// parseVariables returns the values of --variable by their names.
+func parseVariables(options []string) (map[string]string, error) {
+	all := map[string]string{}
+	for _, option := range options {
+		name, value, _ := strings.Cut(option, "=")
+		if name = strings.ReplaceAll(name, "-", "_"); value == "" || !slices.Contains(scratch.Inherited, name) {
+			return nil, cli.UsageError("--variable needs NAME=VALUE, with one of %s",
+				strings.Join(scratch.Inherited, ", "))
+		}
+		all[name] = value
+	}
+	return all, nil
 }

@@ -40,7 +40,7 @@ func NewDir(parent string, o Owner) (*Dir, error) {
 		return nil, fmt.Errorf("create a directory for the scratch server: %w", err)
 	}
 	if err = o.Take(d.Path); err == nil {
-		err = o.enters(d.Path)
+		err = o.Enters(d.Path)
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.Remove())
@@ -48,8 +48,8 @@ func NewDir(parent string, o Owner) (*Dir, error) {
 	return d, nil
 }
 
-// enters returns an error if the owner cannot reach a directory. It tries that, because ACLs count too.
-func (o Owner) enters(dir string) error {
+// Enters returns an error if the owner cannot reach a directory. It tries that, because ACLs count too.
+func (o Owner) Enters(dir string) error {
 	cmd := exec.Command("/bin/sh", "-c", ":")
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = dir, environment(), &syscall.SysProcAttr{Credential: o.credential()}
 	err := cmd.Run()

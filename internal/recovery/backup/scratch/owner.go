@@ -83,6 +83,11 @@ func (o Owner) Take(dir string) error {
 		if err != nil {
 			return err
 		}
+		if info, err := root.Lstat(name); err == nil { // an overlay copies a file for each chown
+			if st := info.Sys().(*syscall.Stat_t); int(st.Uid) == o.UID && int(st.Gid) == o.GID {
+				return nil
+			}
+		}
 		return root.Lchown(name, o.UID, o.GID)
 	})
 	if err = errors.Join(err, root.Close()); err != nil {

@@ -127,7 +127,7 @@ func (s *Server) prepare() (err error) {
 	if err = errors.Join(RemoveFiles(cfg.DataDir, identityFiles...), cfg.Owner.Take(cfg.DataDir)); err != nil {
 		return err
 	}
-	if err = cfg.Owner.enters(cfg.DataDir); err != nil {
+	if err = cfg.Owner.Enters(cfg.DataDir); err != nil {
 		return err
 	}
 	if parent := filepath.Dir(cfg.DataDir); cfg.TempDir == "" && dirName.MatchString(filepath.Base(parent)) {
@@ -138,7 +138,7 @@ func (s *Server) prepare() (err error) {
 	}
 	const longest = 60 // the path of a socket has about 100 bytes
 	short := os.TempDir()
-	if len(short) > longest || cfg.Owner.enters(short) != nil {
+	if len(short) > longest || cfg.Owner.Enters(short) != nil {
 		short = "/tmp"
 	}
 	if s.run, err = NewDir(short, cfg.Owner); err != nil {

@@ -1,0 +1,169 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"kingbus/internal/mysql/service"
+	"kingbus/internal/recovery/backup/pages"
+	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/storage/series"
+	"kingbus/internal/storage/stream"
+)
+
+// During a restore in place, the target has the guards and cloneDir. That name lacks scratch.DirPrefix, so that no
+// sweep removes it. While it exists, each other restore refuses the target.
+const (
+	cloneDir  = "kingbus-clone"
+	cloneData = "data" // the files of the clone
+	cloneOld  = "old"  // its logs and machineFiles
+)
+
+// isMachines reports whether the directory is that of this machine's server, by its option files or by its unit.
+func (f futureServer) isMachines(ctx context.Context) bool {
+	if f.configured() || f.isTarget("/var/lib/mysql") {
+		return true
+	}
+	s, err := service.Find(ctx, f.Unit)
+	if err != nil { // the machine need not have a server
+		return false
+	}
+	options, err := s.Options(ctx, nil)
+	return err == nil && filepath.IsAbs(options.Get("datadir")) && f.isTarget(options.Get("datadir"))
+}
+
+func errEncryptedClone(what string) error {
+	return fmt.Errorf("the clone has encrypted data (%s), whose keys a restore in place cannot get. Restore a "+
+		"backup instead: see docs/backup-encrypted.md", what)
+}
+
+// inspectClone refuses files that cannot be changed or moved, and encrypted ones.
+func inspectClone(dir string) error {
+	const readAndWrite = 6
+	mounted := map[string]bool{} // a bind mount can have the device of its parent
+	mounts, _ := os.ReadFile("/proc/self/mountinfo")
+	for line := range strings.Lines(string(mounts)) {
+		if f := strings.Fields(line); len(f) > 4 {
+			mounted[strings.ReplaceAll(f[4], `\040`, " ")] = true
+		}
+	}
+	var top, st syscall.Stat_t
+	if err := syscall.Stat(dir, &top); err != nil {
+		return err
+	}
+	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if e != nil && e.IsDir() && e.Name() == "lost+found" {
+			return fs.SkipDir
+		}
+		if err = cmp.Or(err, syscall.Lstat(path, &st)); err != nil || path == dir {
+			return err
+		}
+		switch self := os.Geteuid(); {
+		case e.IsDir() && st.Dev != top.Dev, mounted[path]:
+			return fmt.Errorf("%s is a mount point or a subvolume, so it may not belong to the snapshot. Use a "+
+				"snapshot of one volume with the whole data directory", path)
+		case self != 0 && int(st.Uid) != self && (e.IsDir() || syscall.Access(path, readAndWrite) != nil):
+			return fmt.Errorf("%s belongs to another user: run the command as its owner or as root", path)
+		case !e.Type().IsRegular():
+			return nil
+		}
+		encrypted, err := pages.Encrypted(path)
+		if encrypted {
+			return errEncryptedClone(path)
+		}
+		return err
+	})
+}
+
+// logged returns what the last binlog file of the clone has. Its Purged are the GTIDs before that file.
+func (p *inPlace) logged(ctx context.Context, show Progress) (stream.Status, error) {
+	if p.files.binlog == "" {
+		return stream.Status{}, nil
+	}
+	s, err := series.Open(ctx, series.Config{
+		Origin: &series.Disk{Paths: []string{p.file(p.files.files[len(p.files.files)-1])}}, Now: time.Now,
+		Warn: func(string) {}, Progress: func(file string, done, all uint64) { show("reading "+file, "", done, all) },
+	})
+	if err != nil {
+		return stream.Status{}, err
+	}
+	return s.Brief(), nil
+}
+
+// enclose moves the files of a clone into cloneDir. The guards take their places first, so that no server starts on
+// a part of the files.
+func (t *target) enclose(o scratch.Owner) error {
+	entries, err := os.ReadDir(t.path)
+	if err != nil {
+		return err
+	}
+	data := t.file(cloneDir, cloneData)
+	if err := cmp.Or(os.MkdirAll(data, 0o700), os.Mkdir(t.file(cloneDir, cloneOld), 0o700)); err != nil {
+		return err
+	}
+	if err := o.Take(t.file(cloneDir)); err != nil {
+		return err
+	}
+	if os.Geteuid() == 0 {
+		if err := t.lock.Chown(o.UID, o.GID); err != nil {
+			return err
+		}
+	}
+	for _, guard := range []string{startGuard, initGuard} {
+		if err := os.Rename(t.file(guard), filepath.Join(data, guard)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if err := cmp.Or(os.Mkdir(t.file(guard), 0o700), t.lock.Sync()); err != nil {
+			return err
+		}
+	}
+	for _, e := range entries {
+		if name := e.Name(); name != startGuard && name != initGuard && name != "lost+found" {
+			if err := os.Rename(t.file(name), filepath.Join(data, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return t.lock.Sync()
+}
+
+// moveFiles puts a prefix, which has a directory, before the names of the matching files.
+func moveFiles(dir, prefix string, patterns ...string) error {
+	names, err := scratch.MatchingFiles(dir, patterns...)
+	for _, name := range names {
+		err = errors.Join(err, os.Rename(filepath.Join(dir, name), prefix+name))
+	}
+	return err
+}
+
+// leave removes cloneDir from a filled target, and returns the pattern of the old files. They get no directory,
+// because MariaDB would take that for a database. Their indexes would mislead the reader of a later snapshot.
+func (t *target) leave() (pattern string, _ error) {
+	old, prefix := t.file(cloneDir, cloneOld), t.file("kingbus-old-"+time.Now().UTC().Format("20060102T150405Z")+"-")
+	return prefix + "*", errors.Join(scratch.RemoveFiles(old, "*.index"), moveFiles(old, prefix, "*"), os.Remove(old),
+		os.Remove(t.file(cloneDir, cloneData)), os.Remove(t.file(cloneDir)))
+}
+
+// failed adds the state of the clone to an error, if the restore has changed it.
+func (p *inPlace) failed(ctx context.Context, err error) error {
+	if !p.changed {
+		return err
+	}
+	if ctx.Err() != nil {
+		err = errors.New("interrupted")
+	}
+	return fmt.Errorf("%s. The restore has changed %s", Explain(err).Error(), p.usedUp())
+}
+
+func (t *target) usedUp() string {
+	return fmt.Sprintf("%s, and no server can start on it: make a new clone of the snapshot. The files of this one, "+
+		"with its binlog, are in %s", t.path, t.file(cloneDir))
+}
