@@ -68,6 +68,16 @@ func (b *bench) newBucket(ctx context.Context) (*s3test.Server, store, error) {
 	return server, bucket, nil
 }
 
+// newDirectoryStore creates the directory and the key of one archive.
+func (b *bench) newDirectoryStore(ctx context.Context) (store, error) {
+	key, err := b.newArchiveKey(ctx)
+	if err != nil {
+		return store{}, err
+	}
+	dir := b.newDir("archive")
+	return store{name: "directory", key: key, url: func(string) string { return "file://" + dir }}, os.Mkdir(dir, 0o700)
+}
+
 // newArchiveKey returns the file with a new key for an archive.
 func (b *bench) newArchiveKey(ctx context.Context) (string, error) {
 	key := b.folder.File("archive.key")

@@ -72,10 +72,8 @@ func (b *bench) backupSize(usual int) int {
 
 // withBackupIn is withBackup for any store, and for tables of size MB.
 func (b *bench) withBackupIn(ctx context.Context, bucket store, size int, measure func(*backedUp) error) (err error) {
-	const copies = 5
-	if free, err := freeSpace(b.cfg.Dir); err == nil && free < copies*float64(size)*1e6 {
-		return fmt.Errorf("%s needs %d MB: name another directory with --dir, or lower --backup-mb",
-			b.cfg.Dir, copies*size)
+	if err := b.checkBackupSpace(size); err != nil {
+		return err
 	}
 	u := &backedUp{bench: b, bucket: bucket}
 	options := mysqltest.Options{Name: "source", Args: bulkArgs("--plugin-load-add=mysql_clone.so")}
@@ -83,15 +81,30 @@ func (b *bench) withBackupIn(ctx context.Context, bucket store, size int, measur
 		return err
 	}
 	defer func() { err = errors.Join(err, u.source.Close()) }()
-	if err := u.fill(ctx, (size+tableMB-1)/tableMB); err != nil {
+	if err := u.fill(ctx, fmt.Sprintf(firstTable, tableRows), (size+tableMB-1)/tableMB); err != nil {
 		return err
 	}
-	if u.node, err = b.newKingbus(); err != nil {
+	return u.backUp(ctx, measure)
+}
+
+// checkBackupSpace returns an error if the disk is too small for the copies of tables of size MB.
+func (b *bench) checkBackupSpace(size int) error {
+	const copies = 5
+	if free, err := freeSpace(b.cfg.Dir); err == nil && free < copies*float64(size)*1e6 {
+		return fmt.Errorf("%s needs %d MB: name another directory with --dir, or lower --backup-mb",
+			b.cfg.Dir, copies*size)
+	}
+	return nil
+}
+
+// backUp starts a node for the filled source, makes a backup, and runs a measurement.
+func (u *backedUp) backUp(ctx context.Context, measure func(*backedUp) error) (err error) {
+	if u.node, err = u.newKingbus(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, u.node.discard()) }()
-	u.node.env = bucket.env
-	u.node.args = []string{"--archive", bucket.url("backup"), "--archive-identity-file", bucket.key}
+	u.node.env = u.bucket.env
+	u.node.args = []string{"--archive", u.bucket.url("backup"), "--archive-identity-file", u.bucket.key}
 	if err := u.node.start(u.source.Addr()); err != nil {
 		return err
 	}
@@ -101,12 +114,23 @@ func (b *bench) withBackupIn(ctx context.Context, bucket store, size int, measur
 	return measure(u)
 }
 
-// fill creates the tables without a binlog, and the account.
-func (u *backedUp) fill(ctx context.Context, tables int) error {
-	u.say("  creating %d tables of %d MB", tables, tableMB)
-	steps := []string{"ALTER INSTANCE DISABLE INNODB REDO_LOG", fmt.Sprintf(firstTable, tableRows)}
+// fill creates the account, and a number of tables without a binlog. first creates shop.t0.
+func (u *backedUp) fill(ctx context.Context, first string, tables int) error {
 	u.tables = []string{"shop.t0"}
-	for i := 1; i < tables; i++ {
+	if err := u.grow(ctx, tables, first); err != nil {
+		return err
+	}
+	if err := u.source.CreateUser(ctx, mysqltest.User{Name: account, Password: u.password, Grants: "ALL"}); err != nil {
+		return err
+	}
+	return u.source.Exec(ctx, "UPDATE shop.t0 SET total = 0 WHERE id = 1")
+}
+
+// grow runs some statements, and then copies shop.t0 until there is a number of tables. It writes no binlog.
+func (u *backedUp) grow(ctx context.Context, tables int, before ...string) error {
+	u.say("  creating tables until there are %d", tables)
+	steps := append([]string{"ALTER INSTANCE DISABLE INNODB REDO_LOG"}, before...)
+	for i := len(u.tables); i < tables; i++ {
 		name := fmt.Sprint("shop.t", i)
 		u.tables = append(u.tables, name)
 		steps = append(steps, "CREATE TABLE "+name+" LIKE shop.t0; INSERT INTO "+name+" TABLE shop.t0")
@@ -116,10 +140,7 @@ func (u *backedUp) fill(ctx context.Context, tables int) error {
 			return err
 		}
 	}
-	if err := u.source.CreateUser(ctx, mysqltest.User{Name: account, Password: u.password, Grants: "ALL"}); err != nil {
-		return err
-	}
-	return u.source.Exec(ctx, "UPDATE shop.t0 SET total = 0 WHERE id = 1")
+	return nil
 }
 
 // archived ends the current binlog file, waits until the archive has it, and returns the ended files.

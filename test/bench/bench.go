@@ -67,6 +67,7 @@ func Phases() []Phase {
 		{"backup", "store and fetch a backup, beside tar, zstd and age", nil, (*bench).backup},
 		{"restore", "a whole restore, beside a dump and mysqlbinlog", nil, (*bench).restore},
 		{"restore-table", "the replay of one table, beside the full replay", nil, (*bench).restoreTable},
+		{"in-place", "a restore from a snapshot, at two sizes and beside a backup (root)", nil, (*bench).inPlace},
 		{"compare", "compare a replica's rows, beside pt-table-checksum", nil, (*bench).compare},
 		{"idle", "many nodes on one machine with nothing to do", nil, (*bench).idle},
 	}

@@ -79,10 +79,11 @@ func (r *restoring) checksums(ctx context.Context, inst *mysqltest.Instance) (st
 	return fmt.Sprint(rows), err
 }
 
+// restoreFunc gives an empty server the restored data, and returns the time that counts.
+type restoreFunc func(context.Context, *mysqltest.Instance) (time.Duration, error)
+
 // measure restores an empty server in one way, and compares its tables.
-func (r *restoring) measure(
-	ctx context.Context, name string, restore func(context.Context, *mysqltest.Instance) (time.Duration, error),
-) (err error) {
+func (r *restoring) measure(ctx context.Context, name string, restore restoreFunc) (err error) {
 	inst, err := mysqltest.Launch(ctx, mysqltest.Options{Name: name, Args: bulkArgs("--skip-log-bin")})
 	if err != nil {
 		return err
@@ -110,12 +111,18 @@ func (r *restoring) fromBackup(ctx context.Context, inst *mysqltest.Instance) (t
 	if err != nil {
 		return 0, err
 	}
+	starting, err := startOn(ctx, inst, dir)
+	return took + starting, err
+}
+
+// startOn starts a stopped server on another data directory, and returns how long the start took.
+func startOn(ctx context.Context, inst *mysqltest.Instance, dir string) (time.Duration, error) {
 	if err := errors.Join(os.RemoveAll(inst.DataDir), os.Symlink(dir, inst.DataDir)); err != nil {
 		return 0, err
 	}
 	began := time.Now()
-	err = inst.Start(ctx)
-	return took + time.Since(began), err
+	err := inst.Start(ctx)
+	return time.Since(began), err
 }
 
 // fromDump loads the dump into a server, and replays the binlog.

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"kingbus/internal/recovery/backup"
@@ -17,12 +16,10 @@ const tableChanges = 200_000
 
 // restoreTable compares the two replays of `kingbus restore table`.
 func (b *bench) restoreTable(ctx context.Context) error {
-	key, err := b.newArchiveKey(ctx)
-	dir := b.newDir("archive")
-	if err = errors.Join(err, os.Mkdir(dir, 0o700)); err != nil {
+	directory, err := b.newDirectoryStore(ctx)
+	if err != nil {
 		return err
 	}
-	directory := store{name: "directory", key: key, url: func(string) string { return "file://" + dir }}
 	// The replay does not depend on the size of the backup. It only needs another table beside the restored one.
 	size := max(b.backupSize(5*tableMB), 2*tableMB)
 	return b.withBackupIn(ctx, directory, size, func(u *backedUp) error {
