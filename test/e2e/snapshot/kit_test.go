@@ -71,19 +71,24 @@ func newSite(t *testing.T, flavour mysqltest.Flavour) *site {
 	s.query(s.source, "CREATE USER dba IDENTIFIED BY '"+rig.Password+"'; GRANT ALL ON *.* TO dba WITH GRANT OPTION; "+
 		"CREATE USER repl IDENTIFIED BY '"+rig.Password+"'; GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO repl; "+
 		"CREATE DATABASE d")
-	follow := "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '%s', SOURCE_PORT = %d, SOURCE_USER = 'dba', " +
-		"SOURCE_PASSWORD = '%s', SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1; START REPLICA"
-	if flavour.MariaDB() {
-		follow = "SET GLOBAL slave_parallel_threads = 4; CHANGE MASTER TO MASTER_HOST = '%s', MASTER_PORT = %d, " +
-			"MASTER_USER = 'dba', MASTER_PASSWORD = '%s', MASTER_USE_GTID = slave_pos, " +
-			"MASTER_SSL_VERIFY_SERVER_CERT = 0; START REPLICA"
-	}
-	s.query(s.replica, fmt.Sprintf(follow, s.source.Host, s.source.Port, rig.Password))
+	s.follow(s.replica)
 	s.node = rig.NewProcess(t, dir, "n1", s.source, append([]string{"--archive-lag", "1s"}, s.archive...)...)
 	s.node.Start()
 	s.awaitArchive()
 	s.awaitReplica()
 	return s
+}
+
+// follow lets a server replicate from the source.
+func (s *site) follow(db *mysqltest.Instance) {
+	follow := "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '%s', SOURCE_PORT = %d, SOURCE_USER = 'dba', " +
+		"SOURCE_PASSWORD = '%s', SOURCE_AUTO_POSITION = 1, GET_SOURCE_PUBLIC_KEY = 1; START REPLICA"
+	if s.flavour.MariaDB() {
+		follow = "SET GLOBAL slave_parallel_threads = 4; CHANGE MASTER TO MASTER_HOST = '%s', MASTER_PORT = %d, " +
+			"MASTER_USER = 'dba', MASTER_PASSWORD = '%s', MASTER_USE_GTID = slave_pos, " +
+			"MASTER_SSL_VERIFY_SERVER_CERT = 0; START REPLICA"
+	}
+	s.query(db, fmt.Sprintf(follow, s.source.Host, s.source.Port, rig.Password))
 }
 
 // in returns the site for a subtest, whose end removes its snapshots and servers.
