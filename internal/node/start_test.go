@@ -15,6 +15,8 @@ import (
 	"filippo.io/age"
 
 	"kingbus/internal/base/keys"
+	"kingbus/internal/failover/orphans"
+	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/config"
 )
 
@@ -81,6 +83,32 @@ func TestFailedStart(t *testing.T) {
 	defer stop(t, again)
 	if _, err := again.start(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestFailedStartKeepsMarker: a start that cannot open its port neither hides an earlier crash nor looks like one.
+func TestFailedStartKeepsMarker(t *testing.T) {
+	for _, crashed := range []bool{true, false} {
+		p := newWholeNode(t)
+		marker := orphans.Marker{FS: vfs.OS{}, Dir: p.cfg.DataDir}
+		if _, err := p.start(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		stop(t, p)
+		if crashed {
+			if _, err := marker.Set(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		failing := newWholeNode(t)
+		failing.cfg.DataDir, failing.cfg.DataKey = p.cfg.DataDir, p.cfg.DataKey
+		failing.cfg.PrimaryListen = failing.cfg.Source.Addr()
+		if err := failing.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "already uses this address") {
+			t.Fatalf("got %v", err)
+		}
+		if clean, err := marker.Set(); err != nil || clean == crashed {
+			t.Errorf("crashed is %t, and the next start has clean = %t: %v", crashed, clean, err)
+		}
 	}
 }
 
