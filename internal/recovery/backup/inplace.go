@@ -212,10 +212,11 @@ func (c *choice) restoreClone(ctx context.Context, p Plan) (_ *Restored, err err
 			err = errors.Join(c.advise(err), r.Close())
 		}
 	}()
-	if err := made.recoverHanded(ctx, r.data, c.clone.files, t.file(cloneDir, cloneOld)); err != nil {
+	old := t.file(cloneDir, cloneOld)
+	if err := made.recoverHanded(ctx, r.data, c.clone.files, old); err != nil {
 		return nil, err
 	}
-	if err := moveFiles(r.data, t.file(cloneDir, cloneOld)+"/", machineFiles...); err != nil {
+	if err := cmp.Or(moveFiles(r.data, old+"/", machineFiles...), c.owner.Take(old)); err != nil {
 		return nil, err
 	}
 	c.Progress("starting a scratch server", "", 0, 0)

@@ -45,6 +45,12 @@ func TestJudgeClone(t *testing.T) {
 			return os.WriteFile(r.Mysqld+".options", []byte("mysqld\n--datadir="+dir+"/\n"), 0o600)
 		}
 	}
+	mysql84 := "12345678\x00\x01\x3a\x12" + strings.Repeat("\x00", 50)
+	outside := t.TempDir()
+	writeFiles(t, outside, "d/o.ibd", "d/t.ibd")
+	names := func(path string) func(string, *Request) error {
+		return write("mysql.ibd", mysql84+"\x01/x"+outside+path)
+	}
 	for name, tc := range map[string]struct {
 		change func(dir string, r *Request) error
 		want   string
@@ -55,6 +61,9 @@ func TestJudgeClone(t *testing.T) {
 		"another version": {write("mysql.ibd", "12345678\x00\x01\x38\xa8"), "the data are of MySQL 8.0.40"},
 		"encrypted":       {write("d/t.ibd", strings.Repeat("\x00", 56)+"\x20\x00"), "encrypted data"},
 		"a table outside": {write("d/t.isl", "/data/d/t.ibd"), "outside of the data directory"},
+		"one of MySQL":    {names("/d/o.ibd"), outside + "/d/o.ibd, which is outside"},
+		"a dropped one":   {names("/d/dropped.ibd"), ""},
+		"the original's":  {names("/d/t.ibd"), ""},
 		"used":            {write(cloneDir, ""), "make a new clone"},
 		"a link": {func(dir string, _ *Request) error { return os.Symlink("/data/e", filepath.Join(dir, "e")) },
 			"symbolic link"},
@@ -77,7 +86,7 @@ func TestJudgeClone(t *testing.T) {
 			writeFiles(t, dir, "ibdata1", "undo_001", "undo_002", "d/t.ibd")
 			const server = "#!/bin/sh\n[ $1 = --print-defaults ] && exec cat $0.options\necho mysqld Ver 8.4.2\n"
 			wantError(t, errors.Join(os.Chmod(filepath.Dir(top), 0o755), os.Chmod(top, 0o755),
-				os.WriteFile(r.Mysqld, []byte(server), 0o755), write("mysql.ibd", "12345678\x00\x01\x3a\x12")(dir, nil),
+				os.WriteFile(r.Mysqld, []byte(server), 0o755), write("mysql.ibd", mysql84)(dir, nil),
 				tc.change(dir, &r)), "")
 			before := filesOf(t, top)
 			c := &choice{Request: r, from: &Archive{}, clone: &inPlace{}}

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
+	"unicode"
 
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/recovery/backup/pages"
@@ -59,7 +61,8 @@ func inspectClone(dir string) error {
 	if err := syscall.Stat(dir, &top); err != nil {
 		return err
 	}
-	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+	names := map[string]bool{}
+	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if e != nil && e.IsDir() && e.Name() == "lost+found" {
 			return fs.SkipDir
 		}
@@ -75,12 +78,46 @@ func inspectClone(dir string) error {
 		case !e.Type().IsRegular():
 			return nil
 		}
+		names[e.Name()] = true
 		encrypted, err := pages.Encrypted(path)
 		if encrypted {
 			return errEncryptedClone(path)
 		}
 		return err
 	})
+	if err != nil || !names["mysql.ibd"] {
+		return err
+	}
+	return checkDictionary(dir, names)
+}
+
+// checkDictionary refuses a MySQL whose data dictionary names a tablespace that exists on this machine, and not among
+// the names in the clone. Its pages keep the paths of dropped tables, so only a start shows other missing ones.
+func checkDictionary(dir string, names map[string]bool) error {
+	f, err := os.Open(filepath.Join(dir, "mysql.ibd"))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }() // only read
+	const suffix, largestPage = ".ibd", 64 << 10
+	for page := make([]byte, largestPage); err == nil; {
+		var n int
+		n, err = io.ReadFull(f, page)
+		parts := strings.Split(string(page[:n]), suffix)
+		for _, part := range parts[:len(parts)-1] {
+			text := part[strings.LastIndexFunc(part, unicode.IsControl)+1:] + suffix // the path is an end of it
+			for i := range len(text) {
+				if path := text[i:]; path[0] == '/' && !names[filepath.Base(path)] && hasFile("/", path) {
+					return fmt.Errorf("the clone names the tablespace %s, which is outside of it. Create that table "+
+						"again without DATA DIRECTORY, and take a new snapshot", path)
+				}
+			}
+		}
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return nil
+	}
+	return err
 }
 
 // logged returns what the last binlog file of the clone has. Its Purged are the GTIDs before that file.

@@ -84,7 +84,7 @@ func (b *backupRestore) checkClone(cmd *cobra.Command, kind restoreKind) (err er
 
 // onlyAStart ends the dry run of a restore in place.
 const onlyAStart = "dry run: nothing was changed. Only a start of the clone shows whether its recovery succeeds, its " +
-	"exact GTIDs, and whether a MySQL has tablespaces outside of it"
+	"exact GTIDs, and whether a MySQL lacks tablespaces that were outside of its data directory"
 
 // refuseFlags returns a usage error if one of the flags was given. The reason follows its name.
 func refuseFlags(cmd *cobra.Command, reason string, names ...string) error {
