@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
@@ -111,13 +112,25 @@ func (a *Archive) feed(
 		return feed.Replication(ctx, a)
 	}
 	err = s.On(ctx, func(c mysqlctl.Conn) (err error) {
-		doubts, err = to.Replay(ctx, c, with, report)
-		return err
+		if doubts, err = to.Replay(ctx, c, with, report); err != nil || c.MariaDB() {
+			return err
+		}
+		return saveGTIDs(ctx, c)
 	})
 	if begun && errors.Is(err, scratch.ErrEnded) {
 		err = replayCrash{err}
 	}
 	return doubts, errors.Join(err, feed.Close())
+}
+
+// saveGTIDs stores the GTIDs of a MySQL without a binlog. Its applier sometimes keeps the GTID of a statement that
+// changes nothing only in memory. A replica on these data would run that statement again.
+func saveGTIDs(ctx context.Context, c mysqlctl.Conn) error {
+	st, err := instance.Need(ctx, c, instance.Settings|instance.GTIDs)
+	if err != nil || st.Variables["log_bin"] == "ON" {
+		return err
+	}
+	return c.ExecAll(ctx, mysqlctl.SetGTIDs(st.Version, st.Executed)...)
 }
 
 // Explain adds the next step of a *restore.Refusal to its text.
