@@ -91,6 +91,9 @@ func parseQuery(h Header, head []byte, c Checksum) (Query, error) {
 	return q, nil
 }
 
+// HasXID reports whether the statement is one that MySQL commits in InnoDB and in the binlog together, as atomic DDL.
+func (q *Query) HasXID() bool { return xidInfo(q.StatusVars) != "" }
+
 // ParseXID parses a whole XID event. It returns the number that the server gave to the committed
 // transaction. Only that server can interpret it.
 func ParseXID(ev []byte, c Checksum) (uint64, error) {

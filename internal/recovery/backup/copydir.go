@@ -35,8 +35,12 @@ type handed struct {
 	logs []string
 	// position is that of a MariaDB without a binlog.
 	position gtid.Set
-	// snapshot means that it is of a running MySQL, and that no backup tool has made it.
-	snapshot bool
+	// snapshot means that it is of a running server, and that no backup tool has made it. innoDB means that this is
+	// a MySQL without tables of other engines. relaxed describes a relaxed sync that it has persisted.
+	snapshot, innoDB bool
+	relaxed          string
+	// doubt is that of an earlier recovery.
+	doubt string
 }
 
 // PreviewDirectory judges the files of cfg.FromDir, and changes nothing. It returns the names of the logs and the
@@ -102,26 +106,16 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	if err := c.judgeHanded(ctx, h); err != nil {
 		return err
 	}
+	if text := h.condition(); text != "" {
+		c.Progress(text, "", 0, 0)
+	}
 	return c.recoverHanded(ctx, dir, h, "")
 }
 
 // judgeHanded returns what the archive has against a user's copy. It also shows a wrong key, and changes nothing.
 func (c *creation) judgeHanded(ctx context.Context, h handed) error {
 	c.uuid = h.uuid
-	return c.awaitArchive(ctx, func(a *Archive) error {
-		if err := a.checkWhole(ctx, c.uuid); err != nil || !h.snapshot {
-			return err
-		}
-		return a.checkSnapshot(ctx, c.uuid)
-	})
-}
-
-// condition returns what the files cannot show, so that the user has to know it. It may be "".
-func (h handed) condition() string {
-	if !h.snapshot {
-		return ""
-	}
-	return "a snapshot must be atomic, and of a server with sync_binlog = 1 and innodb_flush_log_at_trx_commit = 1"
+	return c.awaitArchive(ctx, func(a *Archive) error { return a.checkWhole(ctx, c.uuid) })
 }
 
 // recoverHanded changes a user's copy in dir, so that c.server starts on it without a binlog. It moves the logs
@@ -131,24 +125,36 @@ func (c *creation) recoverHanded(ctx context.Context, dir string, h handed, asid
 	c.server.DataDir, c.server.Options, c.told = dir, h.options, h.position
 	c.manifest.Method, c.manifest.Server.Name = backups.Handed, filepath.Base(dir)
 	c.server.RollBack = h.binlog == "" && version.IsMariaDB(h.version)
-	// A clean shutdown removes ibtmp1.
 	c.unlogged = h.binlog == "" && hasFile(dir, "ibtmp1")
+	c.manifest.Doubt, c.snapshot = h.doubt, h.snapshot
 	logs, err := scratch.MatchingFiles(dir, h.logs...)
-	if err == nil && h.binlog != "" && aside != "" { // a server changes only these two
-		err = copyInto(aside, dir, h.binlog+".index", h.files[len(h.files)-1])
-	}
-	if err == nil && h.binlog != "" {
-		err = c.recoverWithBinlog(ctx, h)
-	}
-	for _, name := range logs {
-		if err == nil && aside != "" && !hasFile(aside, name) && hasFile(dir, name) {
-			err = os.Rename(filepath.Join(dir, name), filepath.Join(aside, name))
-		}
-	}
 	if err != nil {
 		return err
 	}
-	return scratch.RemoveFiles(dir, h.logs...)
+	putAway := func() error {
+		for _, name := range logs {
+			if aside != "" && !hasFile(aside, name) && hasFile(dir, name) {
+				if err := os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)); err != nil {
+					return err
+				}
+			}
+		}
+		return scratch.RemoveFiles(dir, h.logs...)
+	}
+	switch {
+	case h.binlog == "":
+		return putAway()
+	case h.snapshot && !version.IsMariaDB(h.version):
+		return c.recoverMySQL(ctx, h, putAway)
+	case aside != "": // a server changes only these two
+		if err := copyInto(aside, dir, h.binlog+".index", h.files[len(h.files)-1]); err != nil {
+			return err
+		}
+	}
+	if err := c.recoverWithBinlog(ctx, h); err != nil {
+		return err
+	}
+	return putAway()
 }
 
 // copyInto copies files from one directory into another, and syncs them.
@@ -171,9 +177,8 @@ func copyInto(to, from string, names ...string) error {
 }
 
 // recoverWithBinlog starts a copy once with its binlog. Crash recovery decides by that which prepared
-// transactions count, and finds the last GTIDs there. No table is opened, because a MEMORY table would
-// get a transaction.
-func (c *creation) recoverWithBinlog(ctx context.Context, h handed) (err error) {
+// transactions count, and finds the last GTIDs there.
+func (c *creation) recoverWithBinlog(ctx context.Context, h handed) error {
 	cfg := c.server
 	cfg.Binlog = h.binlog
 	index := filepath.Join(cfg.DataDir, h.binlog+".index") // it may have the paths of the original
@@ -183,6 +188,19 @@ func (c *creation) recoverWithBinlog(ctx context.Context, h handed) (err error) 
 	if err := cfg.Owner.WriteFile(index, "./"+strings.Join(h.files, "\n./")+"\n"); err != nil {
 		return err
 	}
+	return c.recoverOnce(ctx, cfg, func(s *scratch.Server, conn mysqlctl.Conn) error {
+		if !h.snapshot {
+			return nil
+		}
+		return c.judgeMariaDB(ctx, s, conn, h)
+	})
+}
+
+// recoverOnce starts a copy, notes its GTIDs, calls f, and shuts the copy down. No table may be opened, because a
+// MEMORY table would get a transaction.
+func (c *creation) recoverOnce(
+	ctx context.Context, cfg scratch.Config, f func(*scratch.Server, mysqlctl.Conn) error,
+) (err error) {
 	c.Progress("recovering the copy", "", 0, 0)
 	s, err := scratch.Start(ctx, cfg)
 	if err != nil {
@@ -191,8 +209,11 @@ func (c *creation) recoverWithBinlog(ctx context.Context, h handed) (err error) 
 	defer func() { err = errors.Join(err, s.Close()) }()
 	err = s.On(ctx, func(conn mysqlctl.Conn) error {
 		st, err := instance.Need(ctx, conn, instance.GTIDs)
+		if err != nil {
+			return err
+		}
 		c.before, c.told = st.Executed, st.Executed
-		return err
+		return f(s, conn)
 	})
 	if err != nil {
 		return err
@@ -226,11 +247,19 @@ func readHanded(dir string) (h handed, err error) {
 	if err := h.readLogs(dir); err != nil {
 		return h, err
 	}
+	if text, _ := os.ReadFile(filepath.Join(dir, doubtFile)); len(text) > 0 {
+		h.doubt = fmt.Sprintf("%s in the copy says: %.400s", doubtFile, text)
+	}
+	// A clean shutdown removes ibtmp1.
+	if h.snapshot = tool["backup_type"] == "" && hasFile(dir, "ibtmp1"); h.snapshot {
+		if err := h.readSnapshot(dir); err != nil {
+			return h, err
+		}
+	}
 	if hasFile(dir, "mysql.ibd") {
 		if err := checkInnoDBLogs(dir, tool["backup_type"] != ""); err != nil {
 			return h, err
 		}
-		h.snapshot = tool["backup_type"] == "" && hasFile(dir, "ibtmp1")
 		page, err := fileHead(filepath.Join(dir, "mysql.ibd"), 12)
 		n := binary.BigEndian.Uint32(page[8:]) // FIL_PAGE_SRV_VERSION
 		h.version = cmp.Or(h.version, fmt.Sprintf("%d.%d.%d", n/10000, n/100%100, n%100))
@@ -296,7 +325,7 @@ func (h *handed) readLogs(dir string) error {
 		for line := range strings.Lines(string(text)) {
 			files = append(files, filepath.Base(strings.TrimSpace(line)))
 		}
-		if len(files) == 0 || strings.Contains(base, "relay") {
+		if len(files) == 0 || strings.Contains(base, "relay") || base == ownBinlog {
 			continue
 		}
 		head, err := fileHead(filepath.Join(dir, files[len(files)-1]), end)

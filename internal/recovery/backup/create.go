@@ -70,6 +70,10 @@ type creation struct {
 	told   gtid.Set
 	// unlogged means that the copy is a snapshot of a running MySQL, without its binlog.
 	unlogged bool
+	// snapshot means that the copy is of a running server, and that no tool has made it. innoDB means that InnoDB has
+	// told its GTIDs, and short that its binlog had lost its end.
+	snapshot, innoDB, short bool
+
 	manifest backups.Manifest
 	details  backups.Details
 }
@@ -241,8 +245,21 @@ func (c *creation) fillGaps(ctx context.Context, s *scratch.Server, has gtid.Set
 	if err != nil {
 		return err
 	}
+	if c.short {
+		if err := c.passStatements(ctx, s, goal, &has); err != nil {
+			return err
+		}
+	}
+	uuid := c.uuid
+	if c.innoDB { // it has no rows without their GTIDs
+		uuid = ""
+	}
 	statement, err := goal.FirstStatement(ctx, has)
-	if err = cmp.Or(err, judgeGaps(c.uuid, fit.Executed.Subtract(has), statement)); err != nil {
+	if err = cmp.Or(err, judgeGaps(uuid, fit.Executed.Subtract(has), statement)); err != nil {
+		if c.snapshot && errors.As(err, new(refusal)) {
+			err = fmt.Errorf("the snapshot has later transactions than %s, and it is unknown whether it has their "+
+				"changes. Use another snapshot", fit.Executed.Subtract(has).Brief(shownGTIDs))
+		}
 		return err
 	}
 	copied := backups.Manifest{Began: time.Now().UTC(), GTIDs: has, TimeZone: c.manifest.TimeZone}

@@ -17,7 +17,6 @@ import (
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/recovery/backup/pages"
 	"kingbus/internal/recovery/backup/scratch"
-	"kingbus/internal/storage/series"
 	"kingbus/internal/storage/stream"
 )
 
@@ -125,10 +124,7 @@ func (p *inPlace) logged(ctx context.Context, show Progress) (stream.Status, err
 	if p.files.binlog == "" {
 		return stream.Status{}, nil
 	}
-	s, err := series.Open(ctx, series.Config{
-		Origin: &series.Disk{Paths: []string{p.file(p.files.files[len(p.files.files)-1])}}, Now: time.Now,
-		Warn: func(string) {}, Progress: func(file string, done, all uint64) { show("reading "+file, "", done, all) },
-	})
+	s, err := openLogs(ctx, p.path, p.files.lastFiles(1), show)
 	if err != nil {
 		return stream.Status{}, err
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,6 +41,8 @@ func (c *creation) judgeRelaxed(ctx context.Context, a *Archive, d *donor, now s
 		crashed[0].Next += ". Before that, make a sound server the source"
 	}
 	switch {
+	case len(crashed) > 0 && c.snapshot: // the record has no time, and the snapshot may be older
+		c.manifest.Doubt = cmp.Or(c.manifest.Doubt, "it has crashed with relaxed syncs, perhaps before the snapshot")
 	case len(crashed) > 0:
 		return fmt.Errorf("%w. Meanwhile, copy another server", crashed.Refusal())
 	case x.Started == 0 || d.started == 0 || x.Started == d.started:
@@ -51,21 +54,6 @@ func (c *creation) judgeRelaxed(ctx context.Context, a *Archive, d *donor, now s
 		err := errors.New(errUnexamined.Error() + ". Run `kingbus server list`, and try again. If that list lacks " +
 			"the server, run `kingbus server add` first")
 		return refusal{errUnexamined.Error(), err}
-	}
-	return nil
-}
-
-// checkSnapshot refuses the snapshot of a source that does not sync its binlog. It is like that server after a power
-// loss.
-func (a *Archive) checkSnapshot(ctx context.Context, uuid string) error {
-	state, err := a.state(ctx)
-	if err != nil && !errors.Is(err, archive.ErrNoState) {
-		return err
-	}
-	if roster.Read(meta.Settings{Values: state.Settings}).Relaxed(uuid).ByKingbus() {
-		return errors.New("the snapshot is of a server that does not sync its binlog, because of " +
-			"source-syncs=innodb. So its GTIDs may not describe its data. " +
-			"Take the snapshot of a replica, or use --from")
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func TestRelaxedDonor(t *testing.T) {
 	for _, tc := range []struct {
 		record, source, want string
 		waited               time.Duration
-		doubt                bool
+		doubt, snapshot      bool
 	}{
 		{record: `"started":7`},
 		{record: `"started":6`, want: "does not show yet"},
@@ -25,6 +25,8 @@ func TestRelaxedDonor(t *testing.T) {
 		{record: `"started":6`, waited: examineTime, source: "a", doubt: true},
 		{record: `"crash":{"id":"x"}`, want: "accept crashed_relaxed"},
 		{record: `"crash":{"id":"x"}`, source: "a", want: "make a sound server the source"},
+		{record: `"crash":{"id":"x"}`, snapshot: true, doubt: true},
+		{record: `"started":7,"own":true`, snapshot: true},
 	} {
 		state := archive.State{Settings: map[string]json.RawMessage{
 			formats.RelaxedKey: []byte(`[{"uuid":"a",` + tc.record + `}]`),
@@ -32,21 +34,11 @@ func TestRelaxedDonor(t *testing.T) {
 		a := &Archive{state: func(context.Context) (archive.State, error) { return state, nil }}
 		var c creation
 		var now stream.Status
-		c.Wait, now.Source.UUID = time.Hour, tc.source
+		c.Wait, c.snapshot, now.Source.UUID = time.Hour, tc.snapshot, tc.source
 		d := &donor{state: instance.State{UUID: "a"}, started: 7, seen: time.Now().Add(-tc.waited)}
 		wantError(t, c.judgeRelaxed(t.Context(), a, d, now), tc.want)
 		if tc.doubt != (c.manifest.Doubt != "") {
 			t.Errorf("%+v: the doubt is %q", tc, c.manifest.Doubt)
 		}
 	}
-}
-
-// TestSnapshotOfSource: a snapshot is refused only if kingbus has set sync_binlog = 0 at its server.
-func TestSnapshotOfSource(t *testing.T) {
-	state := archive.State{Settings: map[string]json.RawMessage{
-		formats.RelaxedKey: []byte(`[{"uuid":"a","started":7,"own":true}]`),
-	}}
-	a := &Archive{state: func(context.Context) (archive.State, error) { return state, nil }}
-	wantError(t, a.checkSnapshot(t.Context(), "a"), "snapshot of a replica")
-	wantError(t, a.checkSnapshot(t.Context(), "b"), "")
 }

@@ -56,6 +56,14 @@ func (l *logTail) matches(pattern *regexp.Regexp) bool {
 	return pattern.Match(l.text)
 }
 
+// Logged returns the submatches of the first match of a pattern in the end of the server's log, or nil.
+func (s *Server) Logged(pattern *regexp.Regexp) []string {
+	l := &s.process.log
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return pattern.FindStringSubmatch(string(l.text))
+}
+
 // lines returns the lines without passwords.
 func (l *logTail) lines() (lines []string) {
 	l.mu.Lock()

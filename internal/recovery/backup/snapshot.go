@@ -1,0 +1,258 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/version"
+	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/recovery/restore"
+	"kingbus/internal/storage/history"
+	"kingbus/internal/storage/scan"
+	"kingbus/internal/storage/stream"
+)
+
+// A snapshot of a running server is like that server after a power loss. With relaxed syncs, its binlog can be ahead
+// of its rows or behind them. Only the last binlog file can differ, because a rotation syncs both logs. The files
+// alone decide, because the server may have another role and other settings by now.
+
+// doubtFile keeps a doubt with the data, because their recovery destroys the evidence.
+const doubtFile = "kingbus-doubt.txt"
+
+const (
+	binlogAhead = "the snapshot's binlog has transactions whose rows InnoDB has lost, as without " +
+		"innodb_flush_log_at_trx_commit = 1"
+	rowsAhead = "the snapshot's rows are ahead of its binlog, as without sync_binlog = 1"
+)
+
+var (
+	// persistedSync matches a relaxed sync in mysqld-auto.cnf.
+	persistedSync = regexp.MustCompile(`"(sync_binlog|innodb_flush_log_at_trx_commit)"\s*:\s*\{\s*"Value"\s*:\s*` +
+		`"([02-9]\d*|1\d+)"`)
+	// Only its log tells what InnoDB has found, before the server commits or rolls back.
+	preparedLine = regexp.MustCompile(`(\d+) transactions in prepared state after recovery`)
+	positionLine = regexp.MustCompile(`Last binlog file '(.*)', position (\d+)`)
+)
+
+// readSnapshot completes h for the snapshot of a running server.
+func (h *handed) readSnapshot(dir string) error {
+	persisted, _ := os.ReadFile(filepath.Join(dir, "mysqld-auto.cnf")) // it may have none
+	if m := persistedSync.FindSubmatch(persisted); m != nil {
+		h.relaxed = fmt.Sprintf("the snapshot is of a server with %s = %s", m[1], m[2])
+	}
+	// Each table of another engine has such a file.
+	tables, err := fs.Glob(os.DirFS(dir), "*/*.sdi")
+	h.innoDB = !version.IsMariaDB(h.version) && !slices.ContainsFunc(tables, func(name string) bool {
+		return !strings.HasPrefix(name, "performance_schema/") && !strings.HasPrefix(name, "mysql/general_log_") &&
+			!strings.HasPrefix(name, "mysql/slow_log_")
+	})
+	return err
+}
+
+// condition returns what the files cannot show, so that the user has to know it. It may be "".
+func (h handed) condition() string {
+	switch {
+	case !h.snapshot:
+		return ""
+	case h.innoDB:
+		return "the snapshot must be atomic, and of a server with binlog_order_commits = ON, which is the default"
+	}
+	return "the snapshot must be atomic, and of a server with sync_binlog = 1 and innodb_flush_log_at_trx_commit = 1. " +
+		"Tables of other engines than InnoDB must have been flushed and locked"
+}
+
+// recoverMySQL recovers the snapshot of a MySQL, and sets its GTIDs. InnoDB commits a GTID together with its changes,
+// so the server must not see the GTIDs in the binlog. With only InnoDB, it gets no binlog, and rolls back all that was
+// still committing. Otherwise, the binlog decides, and InnoDB's GTIDs are only evidence.
+func (c *creation) recoverMySQL(ctx context.Context, h handed, putAway func() error) (err error) {
+	cfg := c.server
+	cfg.Args = append(slices.Clip(cfg.Args), "--log-error-verbosity=3")
+	log, err := openLogs(ctx, cfg.DataDir, h.lastFiles(1), c.Progress)
+	if err != nil {
+		return err
+	}
+	if !h.innoDB {
+		cfg.Binlog = ownBinlog
+		remove := func() error { return scratch.RemoveFiles(cfg.DataDir, ownBinlog+".*") }
+		defer func() { err = errors.Join(err, remove()) }()
+		if err := cmp.Or(remove(), stripLog(ctx, log, cfg)); err != nil {
+			return err
+		}
+	}
+	return c.recoverOnce(ctx, cfg, func(s *scratch.Server, conn mysqlctl.Conn) error {
+		v := comparison{has: c.told}
+		if err := eachLogged(ctx, log, v.add); err != nil {
+			return err
+		}
+		ran, short, doubt := v.result(log.Brief(), h, preparedIn(s, cfg.DataDir))
+		c.innoDB, c.short = h.innoDB, short
+		if err := cmp.Or(c.doubt(doubt), addGTIDs(ctx, conn, ran.Subtract(c.told))); err != nil {
+			return err
+		}
+		return putAway() // after the shutdown, another run would take it for a stopped server, and believe the binlog
+	})
+}
+
+// comparison compares the last binlog file of a MySQL with the GTIDs that InnoDB has.
+type comparison struct {
+	has gtid.Set
+	// lacking counts the transactions with rows that InnoDB has not committed.
+	lacking int
+	// A statement that changes nothing in InnoDB leaves no GTID there. It has run if InnoDB has a later transaction of
+	// the binlog, and its replay could then undo later work. tail has those after which InnoDB has none.
+	ran, tail gtid.Set
+	// plain is the beginning of tail that had nothing to commit, so that it was complete before it was logged.
+	plain gtid.Set
+}
+
+func (v *comparison) add(t logged) {
+	switch {
+	case v.has.Contains(t.GTID):
+		v.ran.AddSet(v.tail)
+		v.tail, v.plain = gtid.Set{}, gtid.Set{}
+	case t.rows && t.twoPhase:
+		v.lacking++
+	default:
+		if !t.twoPhase && v.plain.Equal(v.tail) {
+			v.plain.Add(t.GTID)
+		}
+		v.tail.Add(t.GTID)
+	}
+}
+
+// result returns further GTIDs that the data have, and whether the binlog has lost its end. With both syncs, each
+// transaction in the binlog is committed, or among the prepared ones.
+func (v *comparison) result(log stream.Status, h handed, prepared int) (ran gtid.Set, short bool, doubt string) {
+	short = slices.ContainsFunc(log.Executed.SIDs(), func(sid gtid.SID) bool {
+		return v.has.Last(sid).GNO > log.Executed.Last(sid).GNO
+	})
+	switch doubt = h.relaxed; {
+	case short:
+		doubt = rowsAhead
+		v.ran.AddSet(v.tail)
+	case v.lacking > prepared:
+		doubt = binlogAhead
+	case doubt == "":
+		v.ran.AddSet(v.plain)
+	}
+	if !h.innoDB {
+		return log.Executed, false, doubt
+	}
+	v.ran.AddSet(log.Purged) // those of earlier files
+	return v.ran, short, ""
+}
+
+// preparedIn returns how many transactions of the binlog the recovery can have committed without InnoDB's record.
+func preparedIn(s *scratch.Server, dir string) (n int) {
+	if hasFile(dir, ".rocksdb") || hasFile(dir, "#rocksdb") { // it commits without InnoDB
+		return math.MaxInt
+	}
+	if m := s.Logged(preparedLine); m != nil {
+		n, _ = strconv.Atoi(m[1])
+	}
+	return n
+}
+
+// judgeMariaDB compares the binlog of a recovered snapshot with the position of InnoDB's last commit, and with its XA
+// transactions. MariaDB logs each step of those before InnoDB takes it, and its recovery does not reconcile the two.
+func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mysqlctl.Conn, h handed) error {
+	found, err := instance.Rows(ctx, conn, "XA RECOVER")
+	if err != nil {
+		return err
+	}
+	prepared := map[string]bool{}
+	for _, x := range found {
+		n, _ := strconv.Atoi(x["gtrid_length"])
+		prepared[strings.ToUpper(fmt.Sprintf("X'%x',X'%x',%s", x["data"][:n], x["data"][n:], x["formatID"]))] = true
+	}
+	// An XA PREPARE may be older than the last rotation.
+	log, err := openLogs(ctx, c.server.DataDir, h.lastFiles(1+min(len(found), 1)), c.Progress)
+	if err != nil {
+		return err
+	}
+	end := log.Brief().End
+	committed := end // InnoDB may have no position, or one from before a reset
+	if m := s.Logged(positionLine); m != nil && filepath.Base(m[1]) <= end.File {
+		committed.File = filepath.Base(m[1])
+		committed.Pos, _ = strconv.ParseUint(m[2], 10, 64)
+	}
+	lacking, steps := 0, map[string]scan.Outcome{}
+	err = eachLogged(ctx, log, func(t logged) {
+		switch xid := strings.ToUpper(t.XID); {
+		case t.Outcome == scan.Prepared || prepared[xid]:
+			steps[xid] = t.Outcome
+		case xid != "":
+			delete(steps, xid)
+		case t.rows && t.twoPhase && t.End.After(committed):
+			lacking++
+		}
+	})
+	switch {
+	case err != nil:
+		return err
+	case committed.After(end):
+		return c.doubt(rowsAhead)
+	case lacking > preparedIn(s, c.server.DataDir):
+		return c.doubt(binlogAhead)
+	case !maps.EqualFunc(steps, prepared, func(scan.Outcome, bool) bool { return true }):
+		return c.doubt("the snapshot's binlog and InnoDB differ in an XA transaction, because MariaDB does not " +
+			"recover one that is just being prepared")
+	}
+	for xid, step := range steps {
+		if verb := map[scan.Outcome]string{scan.XACommit: "COMMIT", scan.XARollback: "ROLLBACK"}[step]; verb != "" {
+			err = cmp.Or(err, conn.ExecAll(ctx, "SET sql_log_bin = 0", "XA "+verb+" "+xid))
+		}
+	}
+	return err
+}
+
+// passStatements adds the statements in the gaps to the GTIDs of a snapshot whose binlog has lost its end. A source
+// commits in order, so it has run them. A replica may have been busy with one.
+func (c *creation) passStatements(ctx context.Context, s *scratch.Server, goal restore.Goal, has *gtid.Set) error {
+	for {
+		statement, err := goal.FirstStatement(ctx, *has)
+		if err != nil || statement.IsZero() {
+			return err
+		}
+		var one gtid.Set
+		one.Add(statement)
+		has.Add(statement)
+		if !history.Wrote(c.uuid, one) {
+			err = c.doubt(fmt.Sprintf("%s. So it is unknown whether the replica had run the statement %s, which is "+
+				"not replayed", rowsAhead, statement))
+		}
+		if err = cmp.Or(err, s.On(ctx, func(conn mysqlctl.Conn) error { return addGTIDs(ctx, conn, one) })); err != nil {
+			return err
+		}
+	}
+}
+
+func addGTIDs(ctx context.Context, conn mysqlctl.Conn, set gtid.Set) error {
+	if set.IsEmpty() {
+		return nil
+	}
+	return conn.ExecAll(ctx, "SET GLOBAL gtid_purged = "+instance.Literal("+"+set.Line()))
+}
+
+// doubt records the first reason why the rows of a user's copy may differ from its GTIDs. It ignores "".
+func (c *creation) doubt(why string) error {
+	if why == "" || c.manifest.Doubt != "" {
+		return nil
+	}
+	c.manifest.Doubt = why
+	return c.server.Owner.WriteFile(filepath.Join(c.server.DataDir, doubtFile), why)
+}

@@ -1,0 +1,75 @@
+package backup
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/storage/scan"
+	"kingbus/internal/storage/stream"
+)
+
+// TestComparison: the last binlog file begins after GTID 1. It has rows (r), rows of MyISAM (m), atomic statements (a)
+// and other statements (s).
+func TestComparison(t *testing.T) {
+	const sid = "3e11fa47-71ca-11e1-9e33-c80aa9429562:"
+	innoDB, mixed := handed{innoDB: true}, handed{}
+	for _, tc := range []struct {
+		name, log, has string
+		h              handed
+		prepared       int
+		want, doubt    string
+	}{
+		{"lost rows", "rrr", "1-2", innoDB, 0, "1-2", ""},
+		{"statements without changes", "asrar", "4", innoDB, 0, "1-4", ""},
+		{"rows that were overtaken", "rr", "1:3", innoDB, 1, "1:3", ""},
+		{"a complete statement at the end", "rsrs", "1-2", innoDB, 1, "1-3:5", ""},
+		{"one after a prepared statement", "ras", "1-2", innoDB, 1, "1-2", ""},
+		{"one that may be lost", "rsr", "1-2", innoDB, 0, "1-2", ""},
+		{"a persisted setting", "rs", "1-2", handed{innoDB: true, relaxed: "set"}, 0, "1-2", ""},
+		{"a short binlog", "ra", "1-2:4", innoDB, 0, "1-4", ""},
+		{"MyISAM", "rmr", "1-2", mixed, 1, "1-4", ""},
+		{"MyISAM, lost rows", "rmrr", "1-2", mixed, 1, "1-5", binlogAhead},
+		{"MyISAM, a short binlog", "r", "1-3", mixed, 0, "1-3", rowsAhead},
+		{"MyISAM, a persisted setting", "r", "1-2", handed{relaxed: "set"}, 0, "1-2", "set"},
+	} {
+		v := comparison{has: setOf(t, sid+tc.has)}
+		log := stream.Status{Purged: setOf(t, sid+"1"), Executed: setOf(t, sid+"1-"+strconv.Itoa(len(tc.log)+1))}
+		for i, kind := range tc.log {
+			id, err := gtid.ParseGTID(sid + strconv.Itoa(i+2))
+			wantError(t, err, "")
+			v.add(logged{
+				Transaction: &scan.Transaction{GTID: id}, rows: kind == 'r' || kind == 'm',
+				twoPhase: kind == 'r' || kind == 'a',
+			})
+		}
+		got, _, doubt := v.result(log, tc.h, tc.prepared)
+		if got.AddSet(v.has); !got.Equal(setOf(t, sid+tc.want)) || doubt != tc.doubt {
+			t.Errorf("%s: got %s and the doubt %q, want %s and %q", tc.name, got, doubt, tc.want, tc.doubt)
+		}
+	}
+}
+
+func TestReadSnapshot(t *testing.T) {
+	const system = "mysql/general_log_213.sdi mysql/slow_log_214.sdi performance_schema/hosts_150.sdi d/t.ibd "
+	for _, tc := range []struct {
+		files, persisted string
+		innoDB           bool
+		relaxed          string
+	}{
+		{"", `{"sync_binlog": {"Value": "1"}, "innodb_flush_log_at_trx_commit": {"Value": "1"}}`, true, ""},
+		{"d/old_400.sdi", `{"sync_binlog" : { "Value" : "100" }}`, false, "sync_binlog = 100"},
+		{"mysql/own_400.sdi", `{"innodb_flush_log_at_trx_commit":{"Value":"2"}}`, false, "trx_commit = 2"},
+	} {
+		dir, h := t.TempDir(), handed{version: "8.4.2"}
+		writeFiles(t, dir, strings.Fields(system+tc.files)...)
+		wantError(t, os.WriteFile(filepath.Join(dir, "mysqld-auto.cnf"), []byte(tc.persisted), 0o600), "")
+		wantError(t, h.readSnapshot(dir), "")
+		if h.innoDB != tc.innoDB || !strings.HasSuffix(h.relaxed, tc.relaxed) || tc.relaxed == "" && h.relaxed != "" {
+			t.Errorf("%+v: got %+v", tc, h)
+		}
+	}
+}

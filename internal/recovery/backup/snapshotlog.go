@@ -1,0 +1,105 @@
+package backup
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/storage/scan"
+	"kingbus/internal/storage/series"
+)
+
+// lastFiles returns the names of the last n binlog files.
+func (h handed) lastFiles(n int) []string { return h.files[max(0, len(h.files)-n):] }
+
+// openLogs opens some binlog files of a snapshot. The last one may end inside a transaction.
+func openLogs(ctx context.Context, dir string, names []string, show Progress) (*series.Series, error) {
+	disk := &series.Disk{}
+	for _, name := range names {
+		disk.Paths = append(disk.Paths, filepath.Join(dir, name))
+	}
+	log, err := series.Open(ctx, series.Config{
+		Origin: disk, Now: time.Now,
+		Warn: func(string) {}, Progress: func(file string, done, all uint64) { show("reading "+file, "", done, all) },
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the snapshot's binlog: %w. Use another snapshot", err)
+	}
+	return log, nil
+}
+
+// logged is a transaction in such files.
+type logged struct {
+	*scan.Transaction
+	body uint64 // the position after its GTID event
+	// twoPhase means that the server has prepared it in InnoDB, unless it changed nothing there.
+	rows, twoPhase bool
+}
+
+// eachLogged calls f for each whole transaction of a result of openLogs.
+func eachLogged(ctx context.Context, log *series.Series, f func(logged)) error {
+	in, err := scan.Open(ctx, log, binlog.Position{File: log.Status().Files[0].Name, Pos: binlog.MagicSize})
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	in.MaxEvent, in.NoTables = binlog.MaxWhole, true
+	for {
+		tx, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		t := logged{Transaction: tx}
+		for err == nil {
+			var e *scan.Event
+			if e, err = in.Event(); err != nil {
+				break
+			}
+			if t.body == 0 {
+				t.body = e.Position.Pos + uint64(e.Header.Length)
+			}
+			if e.Statement != nil && e.Header.Type == binlog.TypeQuery {
+				q, _ := binlog.ParseQuery(e.Data, e.Checksum) // the reader has parsed it
+				t.twoPhase = q.HasXID()
+			}
+			t.rows = t.rows || e.Change != ""
+			t.twoPhase = t.twoPhase || e.Header.Type == binlog.TypeXID || e.Header.Type == binlog.TypeXAPrepare
+		}
+		if !errors.Is(err, io.EOF) {
+			return err
+		}
+		t.twoPhase = t.twoPhase || tx.XID != ""
+		f(t)
+	}
+}
+
+// stripLog gives a MySQL a copy of the last binlog file, without the GTID events.
+func stripLog(ctx context.Context, log *series.Series, cfg scratch.Config) error {
+	end, base := log.Brief().End, filepath.Join(cfg.DataDir, cfg.Binlog)
+	in, err := os.Open(filepath.Join(cfg.DataDir, end.File))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = in.Close() }() // nothing was written
+	f, err := os.OpenFile(base+".000001", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	out, from := bufio.NewWriter(struct{ io.Writer }{f}), uint64(0) // the file's ReadFrom would bypass the buffer
+	keep := func(until, next uint64) {
+		if err == nil {
+			_, err = io.Copy(out, io.NewSectionReader(in, int64(from), int64(until-from)))
+		}
+		from = next
+	}
+	read := eachLogged(ctx, log, func(t logged) { keep(t.Position.Pos, t.body) })
+	keep(end.Pos, 0)
+	return errors.Join(read, err, out.Flush(), f.Close(), cfg.Owner.WriteFile(base+".index", cfg.Binlog+".000001\n"))
+}
