@@ -76,6 +76,7 @@ after_page() {
 	drills.md) after_drills ;;
 	restart.md | restore-table.md | backup-schedule.md | outage/*) after_outage ;;
 	stages.md) after_stages ;;
+	large-databases.md) after_snapshots ;;
 	disaster-recovery.md:all-servers-*) after_drill ;;
 	disaster-recovery.md:*) after_disaster ;;
 	esac

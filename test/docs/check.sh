@@ -17,7 +17,8 @@
 # hosts with MySQL 8.4, and on others with MariaDB 11.8. drills.md follows both.
 # The runbooks, restart.md, restore-table.md and backup-schedule.md run on those with MySQL, and need only that
 # page. stages.md gets new hosts for the other pages about backups, and for disaster recovery. The loss of
-# all machines has its own hosts for each server, which production.md sets up first.
+# all machines has its own hosts for each server, which production.md sets up first. So has large-databases.md,
+# which needs loop devices, and a kernel with btrfs.
 # Four programs are replaced:
 #
 #   systemctl    runs ExecStart as the user of the unit, and restarts it as Restart says. It runs no
@@ -51,6 +52,7 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 . test/docs/outage.sh
 . test/docs/production.sh
 . test/docs/servers.sh
+. test/docs/snapshots.sh
 . test/docs/stages.sh
 
 # Each page needs what the pages before it have created.
@@ -67,12 +69,13 @@ pages="container.md kubernetes.md install.md automation.md:cluster accounts.md r
 	production.md restart.md outage/source-lost.md outage/dropped-table.md outage/wrong-delete.md
 	restore-table.md backup-schedule.md outage/majority-lost.md outage/commits-hang.md
 	production.md@mariadb drills.md disaster-recovery.md:from-a-dump-of-mariadb
-	disaster-recovery.md:all-servers-are-lost-too disaster-recovery.md:all-servers-are-lost-too@mariadb"
+	disaster-recovery.md:all-servers-are-lost-too disaster-recovery.md:all-servers-are-lost-too@mariadb
+	large-databases.md"
 pages=${DOCS_CHECK_PAGES:-$(echo $pages)}
 
 # A site is a set of hosts with one kind of server.
 declare -A server_of=([tasks]=mysql-9.7 [stages]=mysql-8.4 [production]=mysql-8.4 [mariadb]=mariadb-11.8
-	[disaster]=mysql-8.4 [disaster-mariadb]=mariadb-11.8)
+	[disaster]=mysql-8.4 [disaster-mariadb]=mariadb-11.8 [snapshots]=mysql-8.4)
 
 # pages_of SITE prints the pages that run there.
 pages_of() {
@@ -84,10 +87,11 @@ pages_of() {
 		production.md | restart.md | restore-table.md | backup-schedule.md | outage/*) site=production ;;
 		*[@-]mariadb) site=mariadb ;;
 		stages.md | backup* | own-backups.md:rehearse* | own-backups.md:bring* | disaster-recovery.md:*) site=stages ;;
+		large-databases.md) site=snapshots ;;
 		drills.md) continue ;;
 		*) site=tasks ;;
 		esac
-		[[ $site != "$1" || $site != disaster* ]] || echo production.md
+		[[ $site != "$1" || $site != @(disaster*|snapshots) ]] || echo production.md
 		[ $site != "$1" ] || echo "${name%@*}"
 		[[ $site != "$1" || $name != production.md* ]] || echo drills.md
 	done
@@ -100,7 +104,7 @@ new_version=$(sed -n 's/^var version = "\(.*\)"$/\1/p' cmd/kingbus/version.go)
 if [ "${1:-}" != inside ]; then
 	[ -z "${DOCS_CHECK_LOG:-}" ] || : >"$DOCS_CHECK_LOG"
 	debian=${1:-/var/tmp/kingbus-debian}
-	debian "$debian"
+	debian "$debian" btrfs-progs
 	rm -f bin/kingbus_*.deb
 	for version in "$old_version" "$new_version"; do
 		[[ $version == "$new_version" || -n $(pages_of tasks) ]] || continue
@@ -117,7 +121,7 @@ if [ "${1:-}" != inside ]; then
 		test/cdc/build.sh bin/cdc
 		modules
 	fi
-	for site in tasks stages production mariadb disaster disaster-mariadb; do
+	for site in tasks stages production mariadb disaster disaster-mariadb snapshots; do
 		[ -n "$(pages_of $site)" ] || continue
 		fetch_server "${server_of[$site]}"
 		# The first process of the new PID namespace: with it, everything that was started ends.
@@ -321,6 +325,7 @@ world() {
 	tasks) tasks_world ;;
 	stages) stages_world ;;
 	disaster*) disaster_world ;;
+	snapshots) snapshots_world ;;
 	*) production_world ;;
 	esac
 }
