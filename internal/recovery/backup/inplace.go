@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -113,6 +114,10 @@ func (a *Archive) planClone(ctx context.Context, r Request, into *Into) (c *choi
 	if condition := h.condition(); err == nil && condition != "" {
 		c.Clone.Say(condition)
 	}
+	p.doubtClone(h.doubt) // a dry run must show what the files already tell
+	if !h.innoDB {
+		p.doubtClone(h.relaxed)
+	}
 	return c, p, c.advise(err)
 }
 
@@ -120,13 +125,17 @@ func (a *Archive) planClone(ctx context.Context, r Request, into *Into) (c *choi
 func (c *choice) estimate(ctx context.Context) (p Plan, err error) {
 	h := c.clone.files
 	m := backups.Manifest{Options: h.options, Server: backups.Server{Version: h.version}}
-	logged, err := c.clone.logged(ctx, c.Progress)
-	switch {
-	case errors.Is(err, series.ErrEncrypted):
-		return p, errEncryptedClone("its binlog")
-	case err != nil:
-		return p, fmt.Errorf("use another snapshot, because the binlog of this one cannot be read: %w", err)
-	case logged.Executed.IsEmpty():
+	var logged stream.Status // its Purged are the GTIDs before the last file
+	if h.binlog != "" {
+		log, err := openLogs(ctx, c.Dir, h.lastFiles(1), c.Progress)
+		if errors.Is(err, series.ErrEncrypted) {
+			return p, errEncryptedClone("its binlog")
+		} else if err != nil {
+			return p, err
+		}
+		logged = log.Brief()
+	}
+	if logged.Executed.IsEmpty() {
 		c.Clone.Say("the clone's binlog files do not show its GTIDs. So only its recovery shows whether the archive " +
 			"leads from the snapshot to the moment")
 		if err := c.locate(ctx); err != nil {
@@ -243,10 +252,8 @@ func (c *choice) restoreClone(ctx context.Context, p Plan) (_ *Restored, err err
 			return nil, err
 		}
 	}
+	p.doubtClone(made.manifest.Doubt)
 	r.Plan = p
-	if doubt := made.manifest.Doubt; doubt != "" {
-		r.Plan.Doubt("backup", "the clone "+backups.DoubtText(doubt))
-	}
 	if err := r.On(ctx, func(conn mysqlctl.Conn) error { return r.look(ctx, conn) }); err != nil {
 		return nil, err
 	}
@@ -254,6 +261,13 @@ func (c *choice) restoreClone(ctx context.Context, p Plan) (_ *Restored, err err
 		err = fmt.Errorf("%w. Try again with --full-replay", err)
 	}
 	return r, err
+}
+
+// doubtClone adds a reason why the rows of a clone may differ from its GTIDs. It ignores "", and a known one.
+func (p *Plan) doubtClone(why string) {
+	if text := "the clone " + backups.DoubtText(why); why != "" && !slices.Contains(p.Doubts.Texts(), text) {
+		p.Doubt("backup", text)
+	}
 }
 
 // backupWords are those with which a refusal of package restore means the clone.

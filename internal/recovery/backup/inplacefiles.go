@@ -17,7 +17,6 @@ import (
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/recovery/backup/pages"
 	"kingbus/internal/recovery/backup/scratch"
-	"kingbus/internal/storage/stream"
 )
 
 // During a restore in place, the target has the guards and cloneDir. That name lacks scratch.DirPrefix, so that no
@@ -117,18 +116,6 @@ func checkDictionary(dir string, names map[string]bool) error {
 		return nil
 	}
 	return err
-}
-
-// logged returns what the last binlog file of the clone has. Its Purged are the GTIDs before that file.
-func (p *inPlace) logged(ctx context.Context, show Progress) (stream.Status, error) {
-	if p.files.binlog == "" {
-		return stream.Status{}, nil
-	}
-	s, err := openLogs(ctx, p.path, p.files.lastFiles(1), show)
-	if err != nil {
-		return stream.Status{}, err
-	}
-	return s.Brief(), nil
 }
 
 // enclose moves the files of a clone into cloneDir. The guards take their places first, so that no server starts on

@@ -106,6 +106,8 @@ func (s *site) refusesClones(clone, mistake string) {
 	rig.Wants(s.T, s.run(1, "restore", "into", s.replica.DataDir, flag, latest), "a running server")
 
 	other := s.snapshot(s.source)
+	s.must(os.WriteFile(other+"/kingbus-doubt.txt", []byte("of an earlier recovery"), 0o600))
+	s.leaves(other, 9, "of an earlier recovery", flag, latest, "--dry-run", "--strict")
 	s.must(syscall.Mount(other+"/d", other+"/d", "", syscall.MS_BIND, ""))
 	s.leaves(other, 1, "/d is a mount point", flag, latest)
 	s.must(syscall.Unmount(other+"/d", 0))

@@ -152,6 +152,7 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 	b.endProgress()
 	if b.inPlace && b.into.DryRun && err == nil {
 		fmt.Fprintln(b.out.Steps(), onlyAStart)
+		printDoubts(b.out.Steps(), o.Doubts)
 	}
 	if o.Done {
 		b.printOutcome(b.out.Steps(), o)

@@ -241,6 +241,7 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 		t.result.Doubts = t.result.Plan.Doubts
 		t.out.Process.DoubtIf(len(t.result.Doubts) > 0, cli.NotExact)
 		if t.inPlace {
+			defer printDoubts(t.out.Steps(), t.result.Doubts)
 			return t.out.Result(t.result, onlyAStart)
 		}
 		return t.out.Result(t.result, "dry run: nothing was restored. The command shows the tables after the replay, "+
