@@ -163,7 +163,8 @@ func (s *site) restoresServer(clone, mistake string) {
 	if byRestore >= largeTable || ofTable < largeTable {
 		s.Error("the restore has read too much, or the device does not count reads")
 	}
-	if kept, err := os.ReadFile(strings.TrimSuffix(o.OldFiles, "*") + last); err != nil || string(kept) != string(logged) {
+	kept, err := os.ReadFile(strings.TrimSuffix(o.OldFiles, "*") + last)
+	if err != nil || string(kept) != string(logged) {
 		s.Errorf("%s is not kept as it was: %v", last, err)
 	}
 	db := s.startOn(clone)
