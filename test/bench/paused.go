@@ -65,7 +65,12 @@ func (t *trio) pauseAppliers(ctx context.Context) (resume func() error, _ error)
 		ends = append(ends, func() error {
 			after, err := replica.GTIDExecuted(ctx)
 			if err == nil && after != before {
-				err = fmt.Errorf("the appliers of %s were not paused: it went from %s to %s", replica.Name, before, after)
+				err = fmt.Errorf(
+					"the appliers of %s were not paused: it went from %s to %s",
+					replica.Name,
+					before,
+					after,
+				)
 			}
 			return errors.Join(err, c.Close())
 		})
