@@ -253,6 +253,9 @@ func (c *choice) restoreClone(ctx context.Context, p Plan) (_ *Restored, err err
 		}
 	}
 	p.doubtClone(made.manifest.Doubt)
+	if why := made.manifest.Doubt; why != "" { // also if the replay stops because of it
+		c.Clone.Say("WARNING: the clone " + backups.DoubtText(why))
+	}
 	r.Plan = p
 	if err := r.On(ctx, func(conn mysqlctl.Conn) error { return r.look(ctx, conn) }); err != nil {
 		return nil, err

@@ -27,7 +27,7 @@ import (
 )
 
 // A snapshot of a running server is like that server after a power loss. With relaxed syncs, its binlog can be ahead
-// of its rows or behind them. Only the last binlog file can differ, because a rotation syncs both logs. The files
+// of its rows or behind them. On MySQL, only the last file can differ, because a rotation syncs both logs. The files
 // alone decide, because the server may have another role and other settings by now.
 
 // doubtFile keeps a doubt with the data, because their recovery destroys the evidence.
@@ -170,6 +170,15 @@ func preparedIn(s *scratch.Server, dir string) (n int) {
 // judgeMariaDB compares the binlog of a recovered snapshot with the position of InnoDB's last commit, and with its XA
 // transactions. MariaDB logs each step of those before InnoDB takes it, and its recovery does not reconcile the two.
 func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mysqlctl.Conn, h handed) error {
+	own, err := instance.Column(ctx, conn,
+		"SELECT 1 FROM DUAL WHERE @@gtid_binlog_pos LIKE CONCAT('%-', @@server_id, '-%')")
+	if len(own) > 0 {
+		err = errors.New("the snapshot was taken inside of a DDL statement. MariaDB has completed it under a new " +
+			"GTID, so the replay would run it again. Use another snapshot")
+	}
+	if err != nil {
+		return err
+	}
 	found, err := instance.Rows(ctx, conn, "XA RECOVER")
 	if err != nil {
 		return err
@@ -179,16 +188,19 @@ func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mys
 		n, _ := strconv.Atoi(x["gtrid_length"])
 		prepared[strings.ToUpper(fmt.Sprintf("X'%x',X'%x',%s", x["data"][:n], x["data"][n:], x["formatID"]))] = true
 	}
-	// An XA PREPARE may be older than the last rotation.
-	log, err := openLogs(ctx, c.server.DataDir, h.lastFiles(1+min(len(found), 1)), c.Progress)
+	files, position := h.lastFiles(1), s.Logged(positionLine)
+	if len(found) > 0 || position != nil && filepath.Base(position[1]) != files[0] {
+		files = h.lastFiles(2) // MariaDB's rotation does not wait for InnoDB, and an XA PREPARE may be older
+	}
+	log, err := openLogs(ctx, c.server.DataDir, files, c.Progress)
 	if err != nil {
 		return err
 	}
 	end := log.Brief().End
 	committed := end // InnoDB may have no position, or one from before a reset
-	if m := s.Logged(positionLine); m != nil && filepath.Base(m[1]) <= end.File {
-		committed.File = filepath.Base(m[1])
-		committed.Pos, _ = strconv.ParseUint(m[2], 10, 64)
+	if position != nil && filepath.Base(position[1]) <= end.File {
+		committed.File = filepath.Base(position[1])
+		committed.Pos, _ = strconv.ParseUint(position[2], 10, 64)
 	}
 	lacking, steps := 0, map[string]scan.Outcome{}
 	err = eachLogged(ctx, log, func(t logged) {

@@ -41,7 +41,7 @@ type trial struct {
 	onlyRows bool
 	// unordered lets a MySQL replica commit in any order.
 	unordered bool
-	noXA      bool // MariaDB cannot recover each XA transaction
+	noXA      bool
 	stored    bool // it goes through `backup create --from-dir`
 	// want has the allowed results, if they are fewer than in the manual.
 	want []string
@@ -90,8 +90,8 @@ func (x trial) allows(result string, maria bool) bool {
 	switch {
 	case x.want != nil:
 		return slices.Contains(x.want, result)
-	case x.synced():
-		return result == exact || result == doubted && maria && !x.noXA
+	case x.synced(): // MariaDB cannot recover each XA transaction, and gives a new GTID to some DDL
+		return result == exact || maria && (result == doubted && !x.noXA || result == refused && !x.onlyRows)
 	}
 	return result != wrong || maria || x.myISAM
 }
@@ -303,9 +303,13 @@ var statementScripts = []script{
 		"DROP PROCEDURE IF EXISTS d.p#", "CREATE PROCEDURE d.p#() DO #", "DROP VIEW IF EXISTS d.v#",
 		"CREATE VIEW d.v# AS SELECT # AS n", "DROP TRIGGER IF EXISTS d.g#",
 		"CREATE TRIGGER d.g# BEFORE DELETE ON d.sums FOR EACH ROW DO #", "CREATE DATABASE IF NOT EXISTS d",
-		"FLUSH BINARY LOGS",
+		rotation,
 	},
 }
+
+// rotation runs alone. MySQL can leave a concurrent XA COMMIT out of the next file's Previous_gtids, and a restore
+// across that file is then refused.
+const rotation = "FLUSH BINARY LOGS"
 
 const emptyTransaction = "SET gtid_next = 'eeeeeeee-eeee-eeee-eeee-eeeeeeeeeeee:#'; BEGIN; COMMIT; " +
 	"SET gtid_next = AUTOMATIC"
@@ -344,9 +348,13 @@ func (s *site) load(x trial, r *rand.Rand, pause *sync.RWMutex) (stop func()) {
 						return
 					}
 					time.Sleep(rig.Between(r, 0, longest))
-					pause.RLock()
+					lock := pause.RLocker()
+					if sql == rotation {
+						lock = pause
+					}
+					lock.Lock()
 					err := session.Exec(s.Context(), strings.ReplaceAll(sql, "#", id))
-					pause.RUnlock()
+					lock.Unlock()
 					if err != nil {
 						s.Errorf("%s: %v", sql, err)
 						return
