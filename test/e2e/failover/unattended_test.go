@@ -82,13 +82,14 @@ func (u *unattended) heals(change string, behindCut func(*mysqltest.Instance), w
 	}
 }
 
-// interruptCopy kills a server during a copy that takes longer than three requests of the leader.
+// interruptCopy kills a server during a copy that takes longer than three requests of the leader. A limit of the
+// bandwidth would not hold the copy back on a fast machine, because CLONE sleeps for at most a second at a time.
 func (u *unattended) interruptCopy() {
 	old, _ := u.loseWith(cascadingChange, func(old *mysqltest.Instance) {
-		rig.Execute(u.t, old, "SET GLOBAL clone_max_data_bandwidth = 1")
+		rig.Execute(u.t, old, "SET GLOBAL clone_delay_after_data_drop = 3600")
 	})
-	rig.AwaitValue(u.t, old, "SELECT COUNT(*) FROM performance_schema.clone_progress "+
-		"WHERE stage = 'FILE COPY' AND state = 'In Progress' AND begin_time < NOW() - INTERVAL 20 SECOND", "1")
+	rig.AwaitValue(u.t, old, "SELECT COUNT(*) FROM performance_schema.clone_status "+
+		"WHERE state = 'In Progress' AND begin_time < NOW() - INTERVAL 20 SECOND", "1")
 	old.Kill()
 	u.awaitProtection()
 }
