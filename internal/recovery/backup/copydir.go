@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
@@ -31,6 +32,8 @@ type handed struct {
 	// binlog is the base name of its binlog, and files are those in the directory. It may have none.
 	binlog string
 	files  []string
+	// open means that no server has closed the last of these files.
+	open bool
 	// logs are patterns for its binlog files and relay logs.
 	logs []string
 	// position is that of a MariaDB without a binlog.
@@ -131,30 +134,24 @@ func (c *creation) recoverHanded(ctx context.Context, dir string, h handed, asid
 	if err != nil {
 		return err
 	}
-	putAway := func() error {
-		for _, name := range logs {
-			if aside != "" && !hasFile(aside, name) && hasFile(dir, name) {
-				if err := os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)); err != nil {
-					return err
-				}
-			}
-		}
-		return scratch.RemoveFiles(dir, h.logs...)
-	}
 	switch {
 	case h.binlog == "":
-		return putAway()
 	case h.snapshot && !version.IsMariaDB(h.version):
-		return c.recoverMySQL(ctx, h, putAway)
-	case aside != "": // a server changes only these two
-		if err := copyInto(aside, dir, h.binlog+".index", h.files[len(h.files)-1]); err != nil {
-			return err
-		}
+		err = c.recoverMySQL(ctx, h)
+	default:
+		err = c.recoverWithBinlog(ctx, h, aside)
 	}
-	if err := c.recoverWithBinlog(ctx, h); err != nil {
+	if err != nil {
 		return err
 	}
-	return putAway()
+	for _, name := range logs {
+		if aside != "" && !hasFile(aside, name) && hasFile(dir, name) {
+			if err := os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return scratch.RemoveFiles(dir, h.logs...)
 }
 
 // copyInto copies files from one directory into another, and syncs them.
@@ -177,10 +174,16 @@ func copyInto(to, from string, names ...string) error {
 }
 
 // recoverWithBinlog starts a copy once with its binlog. Crash recovery decides by that which prepared
-// transactions count, and finds the last GTIDs there.
-func (c *creation) recoverWithBinlog(ctx context.Context, h handed) error {
-	cfg := c.server
+// transactions count, and finds the last GTIDs there. The files that this changes are first copied into aside, unless
+// that is "".
+func (c *creation) recoverWithBinlog(ctx context.Context, h handed, aside string) error {
+	cfg, last := c.server, h.files[len(h.files)-1]
 	cfg.Binlog = h.binlog
+	if aside != "" {
+		if err := copyInto(aside, cfg.DataDir, h.binlog+".index", last); err != nil {
+			return err
+		}
+	}
 	index := filepath.Join(cfg.DataDir, h.binlog+".index") // it may have the paths of the original
 	if err := os.Remove(index); err != nil {
 		return err
@@ -188,11 +191,18 @@ func (c *creation) recoverWithBinlog(ctx context.Context, h handed) error {
 	if err := cfg.Owner.WriteFile(index, "./"+strings.Join(h.files, "\n./")+"\n"); err != nil {
 		return err
 	}
-	return c.recoverOnce(ctx, cfg, func(s *scratch.Server, conn mysqlctl.Conn) error {
-		if !h.snapshot {
-			return nil
+	if h.snapshot && !hasFile(cfg.DataDir, recoveryFile) {
+		if err := cfg.Owner.WriteFile(filepath.Join(cfg.DataDir, recoveryFile), last); err != nil {
+			return err
 		}
-		return c.judgeMariaDB(ctx, s, conn, h)
+	}
+	return c.recoverOnce(ctx, cfg, func(s *scratch.Server, conn mysqlctl.Conn) error {
+		if h.snapshot {
+			if err := c.judgeMariaDB(ctx, s, conn, h); err != nil {
+				return err
+			}
+		}
+		return scratch.RemoveFiles(cfg.DataDir, recoveryFile)
 	})
 }
 
@@ -223,6 +233,10 @@ func (c *creation) recoverOnce(
 
 // readHanded judges the files of a copy, and changes nothing.
 func readHanded(dir string) (h handed, err error) {
+	if hasFile(dir, cloneDir) || filepath.Base(filepath.Dir(dir)) == cloneDir {
+		return h, fmt.Errorf("a restore in place has changed %s, so its rows may not match its GTIDs: make a new "+
+			"clone of the snapshot", dir)
+	}
 	if !hasFile(dir, "mysql.ibd") && !hasFile(dir, "mysql/global_priv.frm") {
 		if _, err := os.ReadDir(dir); err != nil {
 			return h, err
@@ -247,17 +261,14 @@ func readHanded(dir string) (h handed, err error) {
 	if err := h.readLogs(dir); err != nil {
 		return h, err
 	}
-	if text, _ := os.ReadFile(filepath.Join(dir, doubtFile)); len(text) > 0 {
-		h.doubt = fmt.Sprintf("%s in the copy says: %.400s", doubtFile, text)
-	}
-	// A clean shutdown removes ibtmp1.
-	if h.snapshot = tool["backup_type"] == "" && hasFile(dir, "ibtmp1"); h.snapshot {
+	h.doubt, h.snapshot = h.earlierDoubt(dir), h.isSnapshot(dir, tool)
+	if h.snapshot {
 		if err := h.readSnapshot(dir); err != nil {
 			return h, err
 		}
 	}
 	if hasFile(dir, "mysql.ibd") {
-		if err := checkInnoDBLogs(dir, tool["backup_type"] != ""); err != nil {
+		if err := checkInnoDBLogs(dir, h.snapshot); err != nil {
 			return h, err
 		}
 		page, err := fileHead(filepath.Join(dir, "mysql.ibd"), 12)
@@ -282,12 +293,12 @@ const copyAll = "Make a new copy that has these files in their default places, f
 // checkInnoDBLogs refuses a MySQL directory without its undo or redo logs, which a server may keep elsewhere. MySQL
 // would create empty ones. Uncommitted rows would then look committed, or committed rows would be lost. A MariaDB
 // does not start without them.
-func checkInnoDBLogs(dir string, prepared bool) error {
+func checkInnoDBLogs(dir string, snapshot bool) error {
 	if !hasFile(dir, "undo_001") || !hasFile(dir, "undo_002") {
 		return fmt.Errorf("%s lacks the undo tablespaces undo_001 and undo_002. %s", dir, copyAll)
 	}
 	redo, err := fs.Glob(os.DirFS(dir), "#innodb_redo/#ib_redo*[0-9]")
-	if err == nil && !prepared && hasFile(dir, "ibtmp1") && len(redo) == 0 && !hasFile(dir, "ib_logfile0") {
+	if err == nil && snapshot && len(redo) == 0 && !hasFile(dir, "ib_logfile0") {
 		return fmt.Errorf("%s is of a running server, and lacks its redo log. %s", dir, copyAll)
 	}
 	return err
@@ -333,7 +344,8 @@ func (h *handed) readLogs(dir string) error {
 		case err != nil:
 			return fmt.Errorf("the last file of %s: %w. Make a copy that has it", index, err)
 		case !bytes.HasPrefix(head, []byte("\xfebin")):
-			return fmt.Errorf("the last file of %s is encrypted or corrupt. Use --from instead", index)
+			return fmt.Errorf("the last file of %s is encrypted or corrupt. Copy a running server instead, with "+
+				"`kingbus backup create --from`", index)
 		case head[flags]&relayFlag != 0:
 			continue
 		case h.binlog != "":
@@ -341,6 +353,7 @@ func (h *handed) readLogs(dir string) error {
 				h.binlog, index)
 		}
 		h.binlog, h.version = base, string(bytes.TrimRight(head[serverVersion:], "\x00"))
+		h.open = head[flags]&binlog.FlagInUse != 0
 		h.files = slices.DeleteFunc(files, func(name string) bool { return !hasFile(dir, name) })
 	}
 	return err

@@ -87,18 +87,17 @@ func TestReadHanded(t *testing.T) {
 func TestInnoDBLogs(t *testing.T) {
 	const undo = "undo_001 undo_002"
 	for files, want := range map[string]string{
-		"undo_001":       "lacks the undo",
-		undo:             "",
-		undo + " ibtmp1": "lacks its redo",
-		undo + " ibtmp1 #innodb_redo/#ib_redo8_tmp": "lacks its redo",
-		undo + " ibtmp1 #innodb_redo/#ib_redo7":     "",
-		undo + " ibtmp1 ib_logfile0":                "",
+		"undo_001":                           "lacks the undo",
+		undo:                                 "lacks its redo",
+		undo + " #innodb_redo/#ib_redo8_tmp": "lacks its redo",
+		undo + " #innodb_redo/#ib_redo7":     "",
+		undo + " ib_logfile0":                "",
 	} {
 		dir := t.TempDir()
 		writeFiles(t, dir, strings.Fields(files)...)
-		wantError(t, checkInnoDBLogs(dir, false), want)
-		if want == "lacks its redo" { // xtrabackup has applied it
-			wantError(t, checkInnoDBLogs(dir, true), "")
+		wantError(t, checkInnoDBLogs(dir, true), want)
+		if want == "lacks its redo" { // a shutdown or xtrabackup has applied it
+			wantError(t, checkInnoDBLogs(dir, false), "")
 		}
 	}
 }

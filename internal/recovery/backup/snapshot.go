@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
@@ -23,6 +24,7 @@ import (
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/scan"
+	"kingbus/internal/storage/series"
 	"kingbus/internal/storage/stream"
 )
 
@@ -30,8 +32,12 @@ import (
 // of its rows or behind them. On MySQL, only the last file can differ, because a rotation syncs both logs. The files
 // alone decide, because the server may have another role and other settings by now.
 
-// doubtFile keeps a doubt with the data, because their recovery destroys the evidence.
-const doubtFile = "kingbus-doubt.txt"
+// The recovery of a snapshot destroys the evidence. So doubtFile keeps a doubt with the data, and recoveryFile has the
+// name of a MariaDB's last binlog file until the snapshot is judged.
+const (
+	doubtFile    = "kingbus-doubt.txt"
+	recoveryFile = "kingbus-recovery.txt"
+)
 
 const (
 	binlogAhead = "the snapshot's binlog has transactions whose rows InnoDB has lost, as without " +
@@ -48,20 +54,48 @@ var (
 	positionLine = regexp.MustCompile(`Last binlog file '(.*)', position (\d+)`)
 )
 
+// isSnapshot reports whether a copy is of a running server. tool has the notes of a backup tool, which stay when a
+// server starts on its copy. A server removes ibtmp1 when it stops, but also when its start fails.
+func (h handed) isSnapshot(dir string, tool map[string]string) bool {
+	// The tools copy neither of these files, and a start begins another binlog file.
+	started := hasFile(dir, "ddl_recovery.log") ||
+		hasFile(dir, "auto.cnf") && h.binlog != "" && !strings.Contains(tool["binlog_pos"], h.lastFiles(1)[0])
+	if cmp.Or(tool["backup_type"], tool["tool_name"]) != "" && !started {
+		return false
+	}
+	return h.open || hasFile(dir, "ibtmp1")
+}
+
+// earlierDoubt returns the doubt that an earlier recovery of a copy has left, or "".
+func (h handed) earlierDoubt(dir string) string {
+	if text, _ := os.ReadFile(filepath.Join(dir, doubtFile)); len(text) > 0 {
+		return fmt.Sprintf("%s in the copy says: %.400s", doubtFile, text)
+	}
+	last, err := os.ReadFile(filepath.Join(dir, recoveryFile))
+	if err == nil && !slices.Contains(h.lastFiles(1), string(last)) {
+		return "an earlier command has recovered the snapshot, and has ended before it had compared the rows with " +
+			"the binlog"
+	}
+	return ""
+}
+
 // readSnapshot completes h for the snapshot of a running server.
 func (h *handed) readSnapshot(dir string) error {
 	persisted, _ := os.ReadFile(filepath.Join(dir, "mysqld-auto.cnf")) // it may have none
 	if m := persistedSync.FindSubmatch(persisted); m != nil {
 		h.relaxed = fmt.Sprintf("the snapshot is of a server with %s = %s", m[1], m[2])
 	}
-	// Each table of another engine has such a file.
+	// Each table of another engine has such a file. A server with MyRocks needs its binlog even without such tables.
 	tables, err := fs.Glob(os.DirFS(dir), "*/*.sdi")
-	h.innoDB = !version.IsMariaDB(h.version) && !slices.ContainsFunc(tables, func(name string) bool {
+	others := slices.ContainsFunc(tables, func(name string) bool {
 		return !strings.HasPrefix(name, "performance_schema/") && !strings.HasPrefix(name, "mysql/general_log_") &&
 			!strings.HasPrefix(name, "mysql/slow_log_")
 	})
+	h.innoDB = !version.IsMariaDB(h.version) && !others && !hasRocksDB(dir)
 	return err
 }
+
+func hasRocksDB(dir string) bool { return hasFile(dir, ".rocksdb") || hasFile(dir, "#rocksdb") }
 
 // condition returns what the files cannot show, so that the user has to know it. It may be "".
 func (h handed) condition() string {
@@ -78,7 +112,7 @@ func (h handed) condition() string {
 // recoverMySQL recovers the snapshot of a MySQL, and sets its GTIDs. InnoDB commits a GTID together with its changes,
 // so the server must not see the GTIDs in the binlog. With only InnoDB, it gets no binlog, and rolls back all that was
 // still committing. Otherwise, the binlog decides, and InnoDB's GTIDs are only evidence.
-func (c *creation) recoverMySQL(ctx context.Context, h handed, putAway func() error) (err error) {
+func (c *creation) recoverMySQL(ctx context.Context, h handed) (err error) {
 	cfg := c.server
 	cfg.Args = append(slices.Clip(cfg.Args), "--log-error-verbosity=3")
 	log, err := openLogs(ctx, cfg.DataDir, h.lastFiles(1), c.Progress)
@@ -100,10 +134,10 @@ func (c *creation) recoverMySQL(ctx context.Context, h handed, putAway func() er
 		}
 		ran, short, doubt := v.result(log.Brief(), h, preparedIn(s, cfg.DataDir))
 		c.innoDB, c.short = h.innoDB, short
-		if err := cmp.Or(c.doubt(doubt), addGTIDs(ctx, conn, ran.Subtract(c.told))); err != nil {
+		if err := c.doubt(doubt); err != nil {
 			return err
 		}
-		return putAway() // after the shutdown, another run would take it for a stopped server, and believe the binlog
+		return addGTIDs(ctx, conn, ran.Subtract(c.told))
 	})
 }
 
@@ -158,7 +192,7 @@ func (v *comparison) result(log stream.Status, h handed, prepared int) (ran gtid
 
 // preparedIn returns how many transactions of the binlog the recovery can have committed without InnoDB's record.
 func preparedIn(s *scratch.Server, dir string) (n int) {
-	if hasFile(dir, ".rocksdb") || hasFile(dir, "#rocksdb") { // it commits without InnoDB
+	if hasRocksDB(dir) { // it commits without InnoDB
 		return math.MaxInt
 	}
 	if m := s.Logged(preparedLine); m != nil {
@@ -193,12 +227,14 @@ func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mys
 		files = h.lastFiles(2) // MariaDB's rotation does not wait for InnoDB, and an XA PREPARE may be older
 	}
 	log, err := openLogs(ctx, c.server.DataDir, files, c.Progress)
-	if err != nil {
+	if errors.Is(err, series.ErrEncrypted) { // only the printed condition remains
+		return nil
+	} else if err != nil {
 		return err
 	}
 	end := log.Brief().End
 	committed := end // InnoDB may have no position, or one from before a reset
-	if position != nil && filepath.Base(position[1]) <= end.File {
+	if position != nil && !(binlog.Position{File: position[1]}).After(end) {
 		committed.File = filepath.Base(position[1])
 		committed.Pos, _ = strconv.ParseUint(position[2], 10, 64)
 	}
@@ -244,10 +280,13 @@ func (c *creation) passStatements(ctx context.Context, s *scratch.Server, goal r
 		one.Add(statement)
 		has.Add(statement)
 		if !history.Wrote(c.uuid, one) {
-			err = c.doubt(fmt.Sprintf("%s. So it is unknown whether the replica had run the statement %s, which is "+
+			err := c.doubt(fmt.Sprintf("%s. So it is unknown whether the replica had run the statement %s, which is "+
 				"not replayed", rowsAhead, statement))
+			if err != nil {
+				return err
+			}
 		}
-		if err = cmp.Or(err, s.On(ctx, func(conn mysqlctl.Conn) error { return addGTIDs(ctx, conn, one) })); err != nil {
+		if err := s.On(ctx, func(conn mysqlctl.Conn) error { return addGTIDs(ctx, conn, one) }); err != nil {
 			return err
 		}
 	}
@@ -266,5 +305,8 @@ func (c *creation) doubt(why string) error {
 		return nil
 	}
 	c.manifest.Doubt = why
+	if err := scratch.RemoveFiles(c.server.DataDir, doubtFile); err != nil { // an empty one
+		return err
+	}
 	return c.server.Owner.WriteFile(filepath.Join(c.server.DataDir, doubtFile), why)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
@@ -63,6 +64,7 @@ func TestReadSnapshot(t *testing.T) {
 		{"", `{"sync_binlog": {"Value": "1"}, "innodb_flush_log_at_trx_commit": {"Value": "1"}}`, true, ""},
 		{"d/old_400.sdi", `{"sync_binlog" : { "Value" : "100" }}`, false, "sync_binlog = 100"},
 		{"mysql/own_400.sdi", `{"innodb_flush_log_at_trx_commit":{"Value":"2"}}`, false, "trx_commit = 2"},
+		{".rocksdb/CURRENT", "", false, ""},
 	} {
 		dir, h := t.TempDir(), handed{version: "8.4.2"}
 		writeFiles(t, dir, strings.Fields(system+tc.files)...)
@@ -71,5 +73,73 @@ func TestReadSnapshot(t *testing.T) {
 		if h.innoDB != tc.innoDB || !strings.HasSuffix(h.relaxed, tc.relaxed) || tc.relaxed == "" && h.relaxed != "" {
 			t.Errorf("%+v: got %+v", tc, h)
 		}
+	}
+}
+
+// TestIsSnapshot: a server removes ibtmp1 also when its start fails, and it keeps the files of a backup tool.
+func TestIsSnapshot(t *testing.T) {
+	const open, closed = "\x01", "\x00"
+	const prepared = "backup_type = full-prepared\ntool_name = xtrabackup\nbinlog_pos = filename "
+	for name, tc := range map[string]struct {
+		flag, files, tool string
+		want              bool
+	}{
+		"a running server":       {open, "ibtmp1 auto.cnf", "", true},
+		"a stopped server":       {closed, "auto.cnf", "", false},
+		"after a failed start":   {open, "", "", true},
+		"xtrabackup":             {open, "ibtmp1", prepared + "'b.000002'", false},
+		"after --copy-back":      {open, "", "tool_name = xtrabackup", false},
+		"after a killed start":   {open, "ibtmp1 auto.cnf", prepared + "'b.000002'", false},
+		"a MySQL on such a copy": {open, "ibtmp1 auto.cnf", prepared + "'b.000001'", true},
+		"a MariaDB on one":       {open, "ibtmp1 ddl_recovery.log", prepared + "'b.000002'", true},
+	} {
+		dir := copyWithBinlog(t, tc.flag, "8.4.2")
+		writeFiles(t, dir, strings.Fields(tc.files)...)
+		wantError(t, os.WriteFile(filepath.Join(dir, "xtrabackup_info"), []byte(tc.tool), 0o600), "")
+		h, err := readHanded(dir)
+		if wantError(t, err, ""); h.snapshot != tc.want {
+			t.Errorf("%s: got %t", name, h.snapshot)
+		}
+	}
+}
+
+// copyWithBinlog returns a directory whose only binlog file is b.000002.
+func copyWithBinlog(t *testing.T, flag, version string) string {
+	dir, zeros := t.TempDir(), strings.Repeat("\x00", 50)
+	writeFiles(t, dir, "mysql/global_priv.frm")
+	head := "\xfebin" + zeros[:17] + flag + "\x00\x04\x00" + version + zeros
+	wantError(t, os.WriteFile(filepath.Join(dir, "b.000002"), []byte(head), 0o600), "")
+	wantError(t, os.WriteFile(filepath.Join(dir, "b.index"), []byte("./b.000002\n"), 0o600), "")
+	return dir
+}
+
+// TestSecondRecovery: a MariaDB begins another binlog file when it starts, and its recovery leaves no evidence.
+func TestSecondRecovery(t *testing.T) {
+	dir := copyWithBinlog(t, "\x01", "11.8.9-MariaDB")
+	writeFiles(t, dir, "ibtmp1")
+	c := &creation{CreateConfig: CreateConfig{Progress: func(string, string, uint64, uint64) {}}}
+	c.server.Owner = scratch.Owner{UID: os.Getuid(), GID: os.Getgid()}
+	c.Options = map[string]string{"innodb_data_file_path": "/outside"} // no server starts
+	for range 2 {
+		h, err := readHanded(dir)
+		if wantError(t, err, ""); h.doubt != "" {
+			t.Fatalf("got the doubt %q before any recovery", h.doubt)
+		}
+		wantError(t, c.recoverHanded(t.Context(), dir, h, ""), "start the scratch server")
+	}
+	wantError(t, os.Rename(filepath.Join(dir, "b.000002"), filepath.Join(dir, "b.000003")), "")
+	wantError(t, os.WriteFile(filepath.Join(dir, "b.index"), []byte("./b.000003\n"), 0o600), "")
+	h, err := readHanded(dir)
+	if wantError(t, err, ""); !strings.Contains(h.doubt, "an earlier command") {
+		t.Errorf("got the doubt %q", h.doubt)
+	}
+}
+
+func TestUsedClone(t *testing.T) {
+	dir := t.TempDir()
+	writeFiles(t, dir, "mysql.ibd", cloneDir+"/data/mysql.ibd") // as after a kill between two moves
+	for _, dir := range []string{dir, filepath.Join(dir, cloneDir, cloneData)} {
+		_, err := readHanded(dir)
+		wantError(t, err, "make a new clone")
 	}
 }
