@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"time"
 
@@ -273,9 +272,6 @@ func (p *Plan) doubtClone(why string) {
 	}
 }
 
-// backupWords are those with which a refusal of package restore means the clone.
-var backupWords = regexp.MustCompile(`\b([Aa]|[Tt]he|this|older|newer|another) (?:backup|copy)\b`)
-
 // advise says in a refusal which snapshot to take instead.
 func (c *choice) advise(err error) error {
 	purged := errors.Is(err, stream.ErrPurged) || errors.Is(err, stream.ErrPurgedAway)
@@ -292,9 +288,11 @@ func (c *choice) advise(err error) error {
 	case !purged && !errors.As(err, new(*restore.Refusal)):
 		return err
 	}
-	text := backupWords.ReplaceAllString(Explain(err).Error(), "$1 snapshot")
+	text := Explain(err).Error() + ". With --in-place, the backup is your snapshot"
 	if purged {
-		text += ". kingbus keeps no list of snapshots, so archive-retain-age must reach back to the oldest snapshot"
+		text = fmt.Sprintf("the archive does not reach back to the snapshot or to the moment (%v). Use a newer "+
+			"snapshot, and a moment after it. kingbus keeps no list of snapshots, so archive-retain-age must reach "+
+			"back to the oldest snapshot", err)
 	}
 	if c.Moment.Options.History == 0 && c.from.status().Histories.Current() > 1 {
 		text += ". If the snapshot and the moment are in an earlier history, name it with --history"

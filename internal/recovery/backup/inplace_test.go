@@ -151,8 +151,11 @@ func TestAdviseSnapshot(t *testing.T) {
 	unarchived := fmt.Errorf("after 1s, %w. Copy another server", fmt.Errorf("%w: 0-1-5", restore.ErrUnarchived))
 	purged := &restore.Refusal{Err: fmt.Errorf("after this backup: %w", stream.ErrPurged), Next: "use a newer backup"}
 	for want, err := range map[string]error{
-		"0-1-5). Use a replica's snapshot, or an older one":                             unarchived,
-		"; use a newer snapshot. kingbus keeps no list of snapshots, so archive-retain": purged,
+		"0-1-5). Use a replica's snapshot, or an older one":                  unarchived,
+		"Use a newer snapshot, and a moment after it. kingbus keeps no list": purged,
+		"use an older backup. With --in-place, the backup is your snapshot": &restore.Refusal{
+			Err: restore.ErrNewer, Next: "use an older backup",
+		},
 		"the backup's own words": errors.New("the backup's own words"),
 	} {
 		wantError(t, c.advise(err), want)
