@@ -254,7 +254,7 @@ func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mys
 		return err
 	case committed.After(end):
 		return c.doubt(rowsAhead)
-	case lacking > preparedIn(s, c.server.DataDir):
+	case lacking > max(0, preparedIn(s, c.server.DataDir)-len(found)):
 		return c.doubt(binlogAhead)
 	case !maps.EqualFunc(steps, prepared, func(scan.Outcome, bool) bool { return true }):
 		return c.doubt("the snapshot's binlog and InnoDB differ in an XA transaction, because MariaDB does not " +
