@@ -48,7 +48,8 @@ func TestComparison(t *testing.T) {
 			})
 		}
 		got, _, doubt := v.result(log, tc.h, tc.prepared)
-		if got.AddSet(v.has); !got.Equal(setOf(t, sid+tc.want)) || doubt != tc.doubt {
+		got.AddSet(v.has)
+		if !got.Equal(setOf(t, sid+tc.want)) || doubt != tc.doubt {
 			t.Errorf("%s: got %s and the doubt %q, want %s and %q", tc.name, got, doubt, tc.want, tc.doubt)
 		}
 	}

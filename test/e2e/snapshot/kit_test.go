@@ -69,8 +69,8 @@ func newSite(t *testing.T, flavour mysqltest.Flavour) *site {
 	s.must(cmp.Or(err, os.WriteFile(s.archive[3], key, 0o600)))
 	s.source, s.replica = s.startOnDisk("db1"), s.startOnDisk("db2")
 	s.query(s.source, "CREATE USER dba IDENTIFIED BY '"+rig.Password+"'; GRANT ALL ON *.* TO dba WITH GRANT OPTION; "+
-		"CREATE USER repl IDENTIFIED BY '"+rig.Password+"'; GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO repl; "+
-		"CREATE DATABASE d")
+		"CREATE USER repl IDENTIFIED BY '"+rig.Password+"'; "+
+		"GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO repl; CREATE DATABASE d")
 	s.follow(s.replica)
 	s.node = rig.NewProcess(t, dir, "n1", s.source, append([]string{"--archive-lag", "1s"}, s.archive...)...)
 	s.node.Start()
@@ -209,7 +209,8 @@ func (s *site) awaitArchive() {
 	})
 	wait.For(s, "the end of the archive", func() error { // the archive's status may be older than the stream's
 		var l inspect.Listing
-		out, err := rig.Command(s.Context(), s.T, append([]string{"archive", "list", "--json"}, s.archive...)...).Output()
+		args := append([]string{"archive", "list", "--json"}, s.archive...)
+		out, err := rig.Command(s.Context(), s.T, args...).Output()
 		if err = cmp.Or(err, json.Unmarshal(out, &l)); err != nil {
 			return err
 		}

@@ -113,7 +113,8 @@ func TestRandom(t *testing.T) {
 				t.Run(strconv.Itoa(i), func(t *testing.T) {
 					t.Logf("%+v", x)
 					result := s.in(t).play(x, r)
-					if t.Log("the result is", result); !x.allows(result, maria) {
+					t.Log("the result is", result)
+					if !x.allows(result, maria) {
 						t.Errorf("the result must not be %q", result)
 					}
 					row := fmt.Sprintf("%d, %d\tInnoDB", x.binlog, x.redo)
@@ -195,7 +196,7 @@ func (s *site) play(x trial, r *rand.Rand) string {
 
 // awaitRows waits for commits that a relaxed sync can lose.
 func (s *site) awaitRows(db *mysqltest.Instance) {
-	_, err := db.Await(s.Context(), "SELECT 1 FROM d.ledger LIMIT 20", func(rows [][]string) bool { return len(rows) == 20 })
+	_, err := db.Await(s.Context(), "SELECT 1 FROM d.ledger", func(rows [][]string) bool { return len(rows) >= 20 })
 	s.must(err)
 }
 
@@ -257,8 +258,8 @@ func (s *site) reset(x trial, db *mysqltest.Instance) {
 	}
 	// The ledger has no key, so a transaction that is applied twice is visible.
 	s.query(s.source, "DROP DATABASE d; CREATE DATABASE d; CREATE TABLE d.ledger (id INT); "+
-		"CREATE TABLE d.xa (id INT); CREATE TABLE d.sums (id INT PRIMARY KEY, n INT); INSERT INTO d.sums VALUES (1, 0); "+
-		"CREATE TABLE d.altered (id INT PRIMARY KEY)")
+		"CREATE TABLE d.xa (id INT); CREATE TABLE d.sums (id INT PRIMARY KEY, n INT); "+
+		"INSERT INTO d.sums VALUES (1, 0); CREATE TABLE d.altered (id INT PRIMARY KEY)")
 	if x.myISAM {
 		s.query(s.source, "CREATE TABLE d.other (id INT) ENGINE = MyISAM; INSERT INTO d.other VALUES (1)")
 	}
@@ -396,7 +397,8 @@ func without(a, b []string) (more []string) {
 		left[line]++
 	}
 	for _, line := range a {
-		if left[line]--; left[line] < 0 {
+		left[line]--
+		if left[line] < 0 {
 			more = append(more, line)
 		}
 	}
