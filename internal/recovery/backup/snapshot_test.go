@@ -98,7 +98,8 @@ func TestIsSnapshot(t *testing.T) {
 		writeFiles(t, dir, strings.Fields(tc.files)...)
 		wantError(t, os.WriteFile(filepath.Join(dir, "xtrabackup_info"), []byte(tc.tool), 0o600), "")
 		h, err := readHanded(dir)
-		if wantError(t, err, ""); h.snapshot != tc.want {
+		wantError(t, err, "")
+		if h.snapshot != tc.want {
 			t.Errorf("%s: got %t", name, h.snapshot)
 		}
 	}
@@ -123,7 +124,8 @@ func TestSecondRecovery(t *testing.T) {
 	c.Options = map[string]string{"innodb_data_file_path": "/outside"} // no server starts
 	for range 2 {
 		h, err := readHanded(dir)
-		if wantError(t, err, ""); h.doubt != "" {
+		wantError(t, err, "")
+		if h.doubt != "" {
 			t.Fatalf("got the doubt %q before any recovery", h.doubt)
 		}
 		wantError(t, c.recoverHanded(t.Context(), dir, h, ""), "start the scratch server")
@@ -131,7 +133,8 @@ func TestSecondRecovery(t *testing.T) {
 	wantError(t, os.Rename(filepath.Join(dir, "b.000002"), filepath.Join(dir, "b.000003")), "")
 	wantError(t, os.WriteFile(filepath.Join(dir, "b.index"), []byte("./b.000003\n"), 0o600), "")
 	h, err := readHanded(dir)
-	if wantError(t, err, ""); !strings.Contains(h.doubt, "an earlier command") {
+	wantError(t, err, "")
+	if !strings.Contains(h.doubt, "an earlier command") {
 		t.Errorf("got the doubt %q", h.doubt)
 	}
 }
