@@ -73,6 +73,8 @@ type creation struct {
 	// snapshot means that the copy is of a running server, and that no tool has made it. innoDB means that InnoDB has
 	// told its GTIDs, and short that its binlog had lost its end.
 	snapshot, innoDB, short bool
+	// logged are the GTIDs in the binlog of a MySQL's snapshot.
+	logged gtid.Set
 
 	manifest backups.Manifest
 	details  backups.Details
@@ -210,6 +212,9 @@ func (c *creation) settle(ctx context.Context, s *scratch.Server) error {
 	if err == nil && !fit.Exact {
 		err = c.fillGaps(ctx, s, set, fit)
 	}
+	if err == nil && !fit.Executed.ContainsSet(c.logged) {
+		fit, err = c.recommit(ctx, s, fit.Executed)
+	}
 	if err != nil {
 		return err
 	}
@@ -262,6 +267,28 @@ func (c *creation) fillGaps(ctx context.Context, s *scratch.Server, has gtid.Set
 		}
 		return err
 	}
+	return c.replayTo(ctx, s, has, goal)
+}
+
+// recommit replays the end of a snapshot's binlog, which its recovery has rolled back. Clients may have seen these
+// commits, because InnoDB syncs only their first phase.
+func (c *creation) recommit(ctx context.Context, s *scratch.Server, has gtid.Set) (fit restore.Fit, _ error) {
+	c.logged.AddSet(has)
+	var goal restore.Goal
+	err := c.awaitArchive(ctx, func(a *Archive) (err error) {
+		if fit, err = a.Fit(ctx, c.logged, c.History); err == nil {
+			goal, err = a.restorer.Locate(ctx, restore.Moment{Target: stream.Target{Position: fit.Position}})
+		}
+		return err
+	})
+	if err != nil {
+		return fit, err
+	}
+	return fit, c.replayTo(ctx, s, has, goal)
+}
+
+// replayTo brings a copy with a GTID set to a goal.
+func (c *creation) replayTo(ctx context.Context, s *scratch.Server, has gtid.Set, goal restore.Goal) error {
 	copied := backups.Manifest{Began: time.Now().UTC(), GTIDs: has, TimeZone: c.manifest.TimeZone}
 	if err := checkZone(ctx, copied, goal, c.Progress); err != nil {
 		return err

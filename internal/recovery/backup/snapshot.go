@@ -133,7 +133,7 @@ func (c *creation) recoverMySQL(ctx context.Context, h handed) (err error) {
 			return err
 		}
 		ran, short, doubt := v.result(log.Brief(), h, preparedIn(s, cfg.DataDir))
-		c.innoDB, c.short = h.innoDB, short
+		c.innoDB, c.short, c.logged = h.innoDB, short, log.Brief().Executed
 		if err := c.doubt(doubt); err != nil {
 			return err
 		}
