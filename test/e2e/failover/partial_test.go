@@ -193,6 +193,8 @@ func (p partialSite) unmanaged() {
 }
 
 func (p partialSite) rebuild() {
+	const finding = `"id": "partial_replica"` // the finding for the refused backup names it too, and stays
+	p.says("check --json", finding)
 	advice := checked{t: p.T, node: &rig.Node{Process: p.node}}.adviceFor("partial_replica")
 	if p.maria {
 		rig.RebuildMaria(p.T, p.db1, p.db2)
@@ -203,6 +205,6 @@ func (p partialSite) rebuild() {
 		advice.Choose("--rebuild").Follow(p.node.Run, nil)
 	}
 	rig.AwaitValue(p.T, p.db2, "SELECT COUNT(*) FROM app.secrets", "1")
-	p.says("check --json", "hidden_parents", "!partial_replica")
+	p.says("check --json", "hidden_parents", "!"+finding)
 	toolGets(p.T, p.node, "SELECT COUNT(*) FROM my_shop.t", "[[2]]")
 }
