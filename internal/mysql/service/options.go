@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -91,6 +92,22 @@ func argument(l optionfile.Line) string {
 		return " --" + l.Name + "=" + l.Value + " "
 	}
 	return " --" + l.Name + " "
+}
+
+// Persisted returns the variables in the mysqld-auto.cnf of a data directory. A file that is missing, unreadable,
+// corrupt or larger than 1 MiB has none.
+func Persisted(dir string) map[string]string {
+	f, err := os.Open(filepath.Join(dir, "mysqld-auto.cnf"))
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = f.Close() }() // only read
+	text, _ := io.ReadAll(io.LimitReader(f, 1<<20))
+	variables := map[string]string{}
+	for _, l := range persisted(f.Name(), text) {
+		variables[l.Name] = l.Value
+	}
+	return variables
 }
 
 // persisted returns the variables in a mysqld-auto.cnf. Its versions nest them in different ways.

@@ -97,6 +97,9 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := checkWritable(dir); err != nil {
+		return err
+	}
 	if scratch.Keyring(dir) != "" && !c.to.Encrypted() {
 		return errPlainKeys
 	}
@@ -241,7 +244,8 @@ func readHanded(dir string) (h handed, err error) {
 		if _, err := os.ReadDir(dir); err != nil {
 			return h, err
 		}
-		return h, fmt.Errorf("%s is no data directory of MySQL 8 or MariaDB. Unpack and prepare the copy first", dir)
+		return h, fmt.Errorf("%s is no data directory of MySQL 8 or MariaDB. If it is the root of a volume, name "+
+			"the data directory in it. If a backup tool has made it, unpack and prepare it first", dir)
 	}
 	if err := scratch.Inspect(dir); err != nil {
 		return h, err
@@ -268,6 +272,7 @@ func readHanded(dir string) (h handed, err error) {
 		}
 	}
 	if hasFile(dir, "mysql.ibd") {
+		h.addPersisted(dir)
 		if err := checkInnoDBLogs(dir, h.snapshot); err != nil {
 			return h, err
 		}

@@ -110,6 +110,9 @@ func (a *Archive) planClone(ctx context.Context, r Request, into *Into) (c *choi
 	if err = cmp.Or(made.judgeHanded(ctx, h), made.closeArchive()); err == nil {
 		p, err = c.estimate(ctx)
 	}
+	if err == nil {
+		c.Clone.Say(h.settingsText())
+	}
 	if condition := h.condition(); err == nil && condition != "" {
 		c.Clone.Say(condition)
 	}
@@ -316,6 +319,7 @@ func (c *choice) judgeClone(ctx context.Context, into *Into) (err error) {
 		return err
 	}
 	h := &c.clone.files
+	maps.Copy(h.options, c.Clone.Options)
 	if c.program, err = scratch.Find(ctx, c.Mysqld); err != nil {
 		return err
 	}
@@ -325,13 +329,16 @@ func (c *choice) judgeClone(ctx context.Context, into *Into) (err error) {
 	here := futureServer{Into: Into{Dir: c.Dir}, options: readOptions(ctx, c.program), binlog: c.from.status()}
 	if into != nil {
 		here.Into = *into
-		c.accept = here.accept
+		doubts := h.fulltextDoubts(c.Dir) // a restore of tables copies no index
+		c.accept = func(p *Plan) error {
+			p.Doubt("fulltext", doubts...)
+			return here.accept(p)
+		}
 	}
 	if !c.Clone.Confirmed && here.isMachines(ctx) {
 		return fmt.Errorf("%s is the data directory of this machine's server, which may have the last copy of some "+
 			"commits. Name a clone at another path. If you have mounted a clone there, add --confirm-clone", c.Dir)
 	}
-	maps.Copy(h.options, c.Clone.Options)
 	return cmp.Or(c.program.Opens(h.version), checkConfined(c.RunAs, h.version), inspectClone(c.Dir),
 		c.owner.Enters(filepath.Dir(c.Dir)))
 }

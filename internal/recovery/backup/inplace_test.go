@@ -35,6 +35,16 @@ func filesOf(t *testing.T, dir string) map[string]string {
 	return files
 }
 
+// confinedUser returns the --run-as that a clone needs on this machine.
+func confinedUser(t *testing.T) string {
+	if scratch.Unconfined() == "" {
+		return ""
+	}
+	owner, err := scratch.FindOwner("", "")
+	wantError(t, err, "")
+	return owner.Name
+}
+
 func TestJudgeClone(t *testing.T) {
 	write := func(name, text string) func(string, *Request) error {
 		return func(dir string, _ *Request) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600) }
@@ -77,12 +87,7 @@ func TestJudgeClone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			top := t.TempDir()
 			dir := filepath.Join(top, "clone")
-			r := Request{Clone: &Clone{Dir: dir}, Mysqld: filepath.Join(top, "mysqld")}
-			if scratch.Unconfined() != "" {
-				owner, err := scratch.FindOwner("", "")
-				wantError(t, err, "")
-				r.RunAs = owner.Name
-			}
+			r := Request{Clone: &Clone{Dir: dir}, Mysqld: filepath.Join(top, "mysqld"), RunAs: confinedUser(t)}
 			writeFiles(t, dir, "ibdata1", "undo_001", "undo_002", "d/t.ibd")
 			const server = "#!/bin/sh\n[ $1 = --print-defaults ] && exec cat $0.options\necho mysqld Ver 8.4.2\n"
 			wantError(t, errors.Join(os.Chmod(filepath.Dir(top), 0o755), os.Chmod(top, 0o755),

@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"kingbus/internal/mysql/service"
+	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/recovery/backup/pages"
 	"kingbus/internal/recovery/backup/scratch"
 )
@@ -180,7 +181,16 @@ func (p *inPlace) failed(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
 	}
-	return fmt.Errorf("%s. The restore has changed %s", Explain(err).Error(), p.usedUp())
+	return fmt.Errorf("%s. The restore has changed %s%s", Explain(err).Error(), p.usedUp(), fullVolume(p.path, 256<<20))
+}
+
+// fullVolume returns a sentence if a directory has less room than enough. A MySQL crashes then, without saying why.
+func fullVolume(dir string, enough uint64) string {
+	free, err := vfs.FreeSpace(dir)
+	if err != nil || free >= enough {
+		return ""
+	}
+	return fmt.Sprintf(". The volume is nearly full, with %d MiB free, so give the new clone more room", free>>20)
 }
 
 func (t *target) usedUp() string {

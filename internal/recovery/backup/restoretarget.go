@@ -86,15 +86,12 @@ func fromFailedStart(e fs.DirEntry) bool {
 }
 
 func (t *target) read() (_ []fs.DirEntry, err error) {
-	const writeAndEnter = 3
 	nearest := existing(t.path)
 	if info, err := os.Stat(nearest); err == nil && !info.IsDir() {
 		return nil, fmt.Errorf("%s is not a directory", nearest)
 	}
-	if err := syscall.Access(nearest, writeAndEnter); errors.Is(err, syscall.EROFS) {
-		return nil, fmt.Errorf("cannot write into %s: %w. If it is a snapshot, make a writable clone", nearest, err)
-	} else if err != nil {
-		return nil, fmt.Errorf("cannot write into %s: %w; run the command as its owner or as root", nearest, err)
+	if err := checkWritable(nearest); err != nil {
+		return nil, err
 	}
 	if nearest != t.path {
 		return nil, nil
@@ -112,6 +109,17 @@ func (t *target) read() (_ []fs.DirEntry, err error) {
 		return nil, errors.New("an earlier restore in place has changed " + t.usedUp())
 	}
 	return os.ReadDir(t.path)
+}
+
+// checkWritable refuses a directory that this process cannot change.
+func checkWritable(dir string) error {
+	const writeAndEnter = 3
+	if err := syscall.Access(dir, writeAndEnter); errors.Is(err, syscall.EROFS) {
+		return fmt.Errorf("cannot write into %s: %w. If it is a snapshot, make a writable clone", dir, err)
+	} else if err != nil {
+		return fmt.Errorf("cannot write into %s: %w; run the command as its owner or as root", dir, err)
+	}
+	return nil
 }
 
 // firstNames returns the first names of a list.

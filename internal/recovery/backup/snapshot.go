@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/service"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
@@ -46,9 +47,6 @@ const (
 )
 
 var (
-	// persistedSync matches a relaxed sync in mysqld-auto.cnf.
-	persistedSync = regexp.MustCompile(`"(sync_binlog|innodb_flush_log_at_trx_commit)"\s*:\s*\{\s*"Value"\s*:\s*` +
-		`"([02-9]\d*|1\d+)"`)
 	// Only its log tells what InnoDB has found, before the server commits or rolls back.
 	preparedLine = regexp.MustCompile(`(\d+) transactions in prepared state after recovery`)
 	positionLine = regexp.MustCompile(`Last binlog file '(.*)', position (\d+)`)
@@ -81,9 +79,11 @@ func (h handed) earlierDoubt(dir string) string {
 
 // readSnapshot completes h for the snapshot of a running server.
 func (h *handed) readSnapshot(dir string) error {
-	persisted, _ := os.ReadFile(filepath.Join(dir, "mysqld-auto.cnf")) // it may have none
-	if m := persistedSync.FindSubmatch(persisted); m != nil {
-		h.relaxed = fmt.Sprintf("the snapshot is of a server with %s = %s", m[1], m[2])
+	persisted := service.Persisted(dir)
+	for _, name := range []string{"sync_binlog", "innodb_flush_log_at_trx_commit"} {
+		if value := cmp.Or(persisted[name], "1"); value != "1" {
+			h.relaxed = fmt.Sprintf("the snapshot is of a server with %s = %s", name, value)
+		}
 	}
 	// Each table of another engine has such a file. A server with MyRocks needs its binlog even without such tables.
 	tables, err := fs.Glob(os.DirFS(dir), "*/*.sdi")

@@ -24,6 +24,13 @@ import (
 // largeTable is the least size of a table that no restore may read.
 const largeTable = 100 << 20
 
+const (
+	// shortWords lets FULLTEXT indexes have words of two letters.
+	shortWords = "innodb_ft_min_token_size=2"
+	// createWords runs on each server by itself, because the replay of this statement would be a doubt.
+	createWords = "SET sql_log_bin = 0; CREATE TABLE d.words (b TEXT, FULLTEXT (b)); SET sql_log_bin = 1"
+)
+
 // TestInPlace restores a server, a replica and a table from clones. Each refusal must leave its clone unchanged.
 func TestInPlace(t *testing.T) {
 	rig.Declare(t)
@@ -36,8 +43,9 @@ func TestInPlace(t *testing.T) {
 				"INSERT INTO d.t VALUES (1); FLUSH BINARY LOGS")
 			s.awaitReplica()
 			if !flavour.MariaDB() {
-				s.query(s.replica, "SET PERSIST max_connections = 77")
+				s.query(s.replica, "SET PERSIST max_connections = 77; SET PERSIST_ONLY "+shortWords)
 			}
+			s.query(s.replica, createWords)
 			early, forReplica, forTable := s.snapshot(s.source), s.snapshot(s.replica), s.snapshot(s.replica)
 			s.query(s.source, "SET sql_log_bin = 0; CREATE TABLE d.large (id SERIAL, b VARBINARY(7000)); "+
 				"INSERT INTO d.large (b) VALUES (REPEAT('x', 7000)); "+
@@ -113,6 +121,7 @@ func (s *site) refusesClones(clone, mistake string) {
 	s.must(syscall.Unmount(other+"/d", 0))
 	s.must(exec.Command("btrfs", "property", "set", other, "ro", "true").Run())
 	s.leaves(other, 1, "make a writable clone", flag, latest)
+	rig.Wants(s.T, s.run(1, "backup", "create", "--from-dir", other), "make a writable clone")
 }
 
 // bytesRead returns how much all processes have read from the device of a server.
@@ -198,19 +207,24 @@ func (s *site) restoresReplica(clone string) {
 	tools := mysqltest.OpenDir(s)
 	const systemctl = "#!/bin/sh\ncase $1 in cat) ;; start) echo \"$*\" >$0.log ;; *) exit 3 ;; esac\n"
 	s.must(os.WriteFile(tools+"/systemctl", []byte(systemctl), 0o755))
+	s.query(s.source, createWords+"; INSERT INTO d.words VALUES ('db')")
 	s.awaitArchive()
 	cmd := s.command("restore", "into", clone, "--in-place", "--to=latest", "--replica", "--start=db", "--strict")
+	if s.flavour.MariaDB() { // the clone of a MySQL has it
+		cmd.Args = append(cmd.Args, "--variable", shortWords)
+	}
 	cmd.Env = append(cmd.Env, "PATH="+tools+":"+os.Getenv("PATH"))
 	out, err := cmd.CombinedOutput()
 	s.Logf("%s", out)
 	s.must(err)
-	rig.Wants(s.T, string(out), "db is running", "the source may have had these disabled: ")
+	rig.Wants(s.T, string(out), shortWords, "db is running", "the source may have had these disabled: ")
 	started, err := os.ReadFile(tools + "/systemctl.log")
 	s.must(err)
 	rig.Wants(s.T, string(started), "start -- db")
 
-	db := s.startOn(clone)
+	db := s.startOn(clone, "--"+shortWords)
 	s.wantDetached(db)
+	rig.AwaitValue(s.T, db, "SELECT COUNT(*) FROM d.words WHERE MATCH (b) AGAINST ('db' IN BOOLEAN MODE)", "1")
 	if !s.flavour.MariaDB() {
 		rig.AwaitValue(s.T, db, "SELECT @@super_read_only AND @@server_uuid <> '"+s.replica.UUID+"'", "1")
 	}
@@ -225,7 +239,8 @@ func (s *site) restoresReplica(clone string) {
 	s.must(exec.Command("cp", "-a", db.DataDir, again).Run())
 	s.query(s.source, "DELETE FROM d.gone")
 	s.awaitArchive()
-	if o := s.inPlace(again, "--to=latest"); o.Plan.Left != 1 {
+	s.leaves(again, 9, "the clone has FULLTEXT indexes", "--in-place", "--to=latest", "--dry-run", "--strict")
+	if o := s.inPlace(again, "--to=latest", "--variable", shortWords); o.Plan.Left != 1 {
 		s.Errorf("the plan has %d transactions, want 1", o.Plan.Left)
 	}
 }

@@ -82,7 +82,8 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 		"`DIR` with a prepared copy or a snapshot, instead of --from. The command changes its files, and removes "+
 			"its binlog, certificates and replication channels")
 	flags.StringArrayVar(&r.options, "variable", nil,
-		"`NAME=VALUE` of the original of --from-dir, such as lower_case_table_names=1")
+		"with --from-dir: `NAME=VALUE` from the original's my.cnf that affects the stored data, such as "+
+			"lower_case_table_names=1 or innodb_ft_min_token_size=2")
 	flags.BoolVar(&r.dry, "dry-run", false, "with --from-dir: only check the directory, and show what the command "+
 		"would remove from it")
 	flags.StringVar(&r.login.User, "user", cli.BackupUser, "account at the servers")
