@@ -112,6 +112,9 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	if err := c.judgeHanded(ctx, h); err != nil {
 		return err
 	}
+	if err := c.awaitLast(ctx); err != nil {
+		return err
+	}
 	if text := h.condition(); text != "" {
 		c.Progress(text, "", 0, 0)
 	}
@@ -120,7 +123,7 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 
 // judgeHanded returns what the archive has against a user's copy. It also shows a wrong key, and changes nothing.
 func (c *creation) judgeHanded(ctx context.Context, h handed) error {
-	c.uuid = h.uuid
+	c.uuid, c.last = h.uuid, c.lastLogged(ctx, h)
 	return c.awaitArchive(ctx, func(a *Archive) error { return a.checkWhole(ctx, c.uuid) })
 }
 

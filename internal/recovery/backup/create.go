@@ -75,6 +75,8 @@ type creation struct {
 	snapshot, innoDB, short bool
 	// logged are the GTIDs in the binlog of a MySQL's snapshot.
 	logged gtid.Set
+	// last are the last transactions in the binlog of a user's copy.
+	last []logged
 
 	manifest backups.Manifest
 	details  backups.Details
@@ -200,7 +202,7 @@ func (c *creation) settle(ctx context.Context, s *scratch.Server) error {
 	var fit restore.Fit
 	err = c.awaitArchive(ctx, func(a *Archive) (err error) {
 		if fit, err = a.Fit(ctx, set, c.History); err == nil {
-			err = a.checkWhole(ctx, c.uuid)
+			err = cmp.Or(a.checkWhole(ctx, c.uuid), c.compareLast(ctx, a))
 		}
 		if err == nil && c.uuid != "" {
 			d := &donor{state: instance.State{UUID: c.uuid}}

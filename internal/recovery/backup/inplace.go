@@ -150,7 +150,7 @@ func (c *choice) estimate(ctx context.Context) (p Plan, err error) {
 	made := &c.clone.copy
 	err = made.awaitArchive(ctx, func(a *Archive) (err error) {
 		fit, err = a.Fit(ctx, a.withUnlogged(ctx, logged, made.History), made.History)
-		return err
+		return cmp.Or(made.compareLast(ctx, a), err)
 	})
 	if err = cmp.Or(err, made.closeArchive()); err != nil {
 		return p, err
@@ -277,7 +277,7 @@ func (p *Plan) doubtClone(why string) {
 
 // advise says in a refusal which snapshot to take instead.
 func (c *choice) advise(err error) error {
-	purged := errors.Is(err, stream.ErrPurged) || errors.Is(err, stream.ErrPurgedAway)
+	purged := isPurged(err)
 	switch {
 	case errors.Is(err, restore.ErrUnarchived):
 		for cause := err; errors.Is(cause, restore.ErrUnarchived); cause = errors.Unwrap(cause) {
@@ -286,8 +286,9 @@ func (c *choice) advise(err error) error {
 			}
 		}
 		return fmt.Errorf("the snapshot has commits that kingbus never got, or has not archived yet (%w). Use a "+
-			"replica's snapshot, or an older one, and keep this one, which may have their last copy. If the archive "+
-			"is only behind, give a longer --wait", err)
+			"replica's snapshot, or an older one, and keep this one, which may have their last copy. If it is already "+
+			"of a replica, they may be errant transactions, which somebody has written there: use another server's "+
+			"snapshot. If the archive is only behind, give a longer --wait", err)
 	case !purged && !errors.As(err, new(*restore.Refusal)):
 		return err
 	}

@@ -43,7 +43,7 @@ func TestComparison(t *testing.T) {
 			id, err := gtid.ParseGTID(sid + strconv.Itoa(i+2))
 			wantError(t, err, "")
 			v.add(logged{
-				Transaction: &scan.Transaction{GTID: id}, rows: kind == 'r' || kind == 'm',
+				Transaction: scan.Transaction{GTID: id}, rows: kind == 'r' || kind == 'm',
 				twoPhase: kind == 'r' || kind == 'a',
 			})
 		}

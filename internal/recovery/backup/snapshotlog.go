@@ -37,10 +37,11 @@ func openLogs(ctx context.Context, dir string, names []string, show Progress) (*
 
 // logged is a transaction in such files.
 type logged struct {
-	*scan.Transaction
+	scan.Transaction
 	body uint64 // the position after its GTID event
 	// twoPhase means that the server has prepared it in InnoDB, unless it changed nothing there.
 	rows, twoPhase bool
+	imprint        imprint
 }
 
 // eachLogged calls f for each whole transaction of a result of openLogs.
@@ -50,33 +51,42 @@ func eachLogged(ctx context.Context, log *series.Series, f func(logged)) error {
 		return err
 	}
 	defer in.Close()
-	in.MaxEvent, in.NoTables = binlog.MaxWhole, true
 	for {
-		tx, err := in.Next()
+		t, err := nextLogged(in)
 		if errors.Is(err, io.EOF) {
 			return nil
-		}
-		t := logged{Transaction: tx}
-		for err == nil {
-			var e *scan.Event
-			if e, err = in.Event(); err != nil {
-				break
-			}
-			if t.body == 0 {
-				t.body = e.Position.Pos + uint64(e.Header.Length)
-			}
-			if e.Statement != nil && e.Header.Type == binlog.TypeQuery {
-				q, _ := binlog.ParseQuery(e.Data, e.Checksum) // the reader has parsed it
-				t.twoPhase = q.HasXID()
-			}
-			t.rows = t.rows || e.Change != ""
-			t.twoPhase = t.twoPhase || e.Header.Type == binlog.TypeXID || e.Header.Type == binlog.TypeXAPrepare
-		}
-		if !errors.Is(err, io.EOF) {
+		} else if err != nil {
 			return err
 		}
-		t.twoPhase = t.twoPhase || tx.XID != ""
 		f(t)
+	}
+}
+
+// nextLogged reads the next transaction. It returns io.EOF if there is none.
+func nextLogged(in *scan.Reader) (t logged, _ error) {
+	in.MaxEvent, in.NoTables = binlog.MaxWhole, true
+	tx, err := in.Next()
+	if err != nil {
+		return t, err
+	}
+	for {
+		e, err := in.Event()
+		if errors.Is(err, io.EOF) {
+			t.Transaction, t.twoPhase = *tx, t.twoPhase || tx.XID != ""
+			return t, nil
+		} else if err != nil {
+			return t, err
+		}
+		if t.body == 0 {
+			t.body = e.Position.Pos + uint64(e.Header.Length)
+		}
+		if e.Statement != nil && e.Header.Type == binlog.TypeQuery {
+			q, _ := binlog.ParseQuery(e.Data, e.Checksum) // the reader has parsed it
+			t.twoPhase = q.HasXID()
+		}
+		t.rows = t.rows || e.Change != ""
+		t.twoPhase = t.twoPhase || e.Header.Type == binlog.TypeXID || e.Header.Type == binlog.TypeXAPrepare
+		t.imprint.add(e)
 	}
 }
 

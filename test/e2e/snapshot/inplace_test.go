@@ -66,6 +66,7 @@ func TestInPlace(t *testing.T) {
 			t.Run("table", func(t *testing.T) { s.in(t).restoresTable(forTable) })
 			t.Run("replica", func(t *testing.T) { s.in(t).restoresReplica(forReplica) })
 			t.Run("killed", func(t *testing.T) { s.in(t).killsRestore() })
+			t.Run("foreign", func(t *testing.T) { s.in(t).refusesOtherTransactions() })
 			t.Run("archive", func(t *testing.T) { s.in(t).refusesWithArchive(early) })
 		})
 	}
