@@ -132,7 +132,8 @@ func (c *creation) recoverMySQL(ctx context.Context, h handed) (err error) {
 		if err := eachLogged(ctx, log, v.add); err != nil {
 			return err
 		}
-		ran, short, doubt := v.result(log.Brief(), h, preparedIn(s, cfg.DataDir))
+		st := h.withEarlier(ctx, cfg.DataDir, log.Brief(), c.told)
+		ran, short, doubt := v.result(st, h, preparedIn(s, cfg.DataDir))
 		c.innoDB, c.short, c.logged = h.innoDB, short, log.Brief().Executed
 		if err := c.doubt(doubt); err != nil {
 			return err
@@ -171,9 +172,7 @@ func (v *comparison) add(t logged) {
 // result returns further GTIDs that the data have, and whether the binlog has lost its end. With both syncs, each
 // transaction in the binlog is committed, or among the prepared ones.
 func (v *comparison) result(log stream.Status, h handed, prepared int) (ran gtid.Set, short bool, doubt string) {
-	short = slices.ContainsFunc(log.Executed.SIDs(), func(sid gtid.SID) bool {
-		return v.has.Last(sid).GNO > log.Executed.Last(sid).GNO
-	})
+	short = isAhead(v.has, log.Executed)
 	switch doubt = h.relaxed; {
 	case short:
 		doubt = rowsAhead

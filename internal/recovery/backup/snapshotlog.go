@@ -8,12 +8,15 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/series"
+	"kingbus/internal/storage/stream"
 )
 
 // lastFiles returns the names of the last n binlog files.
@@ -33,6 +36,23 @@ func openLogs(ctx context.Context, dir string, names []string, show Progress) (*
 		return nil, fmt.Errorf("read the snapshot's binlog: %w. Use another snapshot", err)
 	}
 	return log, nil
+}
+
+// isAhead reports whether InnoDB has later transactions of a server than the binlog.
+func isAhead(has, log gtid.Set) bool {
+	return slices.ContainsFunc(log.SIDs(), func(sid gtid.SID) bool { return has.Last(sid).GNO > log.Last(sid).GNO })
+}
+
+// withEarlier completes the GTIDs of the last file if it seems to have lost its end. MySQL can leave an XA COMMIT that
+// races with a rotation out of the next PREVIOUS_GTIDS. If InnoDB does not have that one, the replay must bring it.
+func (h handed) withEarlier(ctx context.Context, dir string, log stream.Status, has gtid.Set) stream.Status {
+	if len(h.files) > 1 && isAhead(has, log.Executed) {
+		// Without that file, the binlog counts as short.
+		if earlier, err := openLogs(ctx, dir, h.lastFiles(2)[:1], func(_, _ string, _, _ uint64) {}); err == nil {
+			log.Executed.AddSet(earlier.Brief().Executed.Intersect(has))
+		}
+	}
+	return log
 }
 
 // logged is a transaction in such files.

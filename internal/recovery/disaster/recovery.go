@@ -155,6 +155,7 @@ func (r *Recovery) lookAtFiles(ctx context.Context, audit archive.Audit) (found 
 	if found.Files, err = r.examine(ctx, all[first:]); err != nil {
 		return found, err
 	}
+	addEarlier(&found, all[:len(all)-len(found.Files)])
 	for _, f := range found.Files { // the last one may have no event
 		found.Written = cmp.Or(f.Written, found.Written)
 		found.Executed.AddSet(f.Previous.Unpack())

@@ -46,6 +46,24 @@ func addUnlogged(found *Archived, files []archive.File, base gtid.Set) {
 	state.Unlogged.AddSet(files[0].Unlogged.Unpack())
 }
 
+// addEarlier makes State.Before right for each of found.Files. MySQL can leave an XA COMMIT that races with a
+// rotation out of the next PREVIOUS_GTIDS. older are the other files of the history.
+func addEarlier(found *Archived, older []archive.File) {
+	var earlier gtid.Set
+	for _, f := range older {
+		earlier.AddSet(f.Added)
+	}
+	for i, f := range found.Files {
+		if lacks := earlier.Subtract(f.Previous.Unpack()); !lacks.IsEmpty() && !lacks.IsMaria() {
+			lacks.AddSet(f.Unlogged.Unpack())
+			found.Files[i].Unlogged = archive.Pack(lacks)
+		}
+		earlier.AddSet(f.Added)
+		// The state has such a GTID once its file has left the disks, but it is not before that file.
+		found.State.Unlogged = found.State.Unlogged.Subtract(f.Added)
+	}
+}
+
 // readState completes found with what the lost cluster knew beyond its files.
 func (r *Recovery) readState(ctx context.Context, found *Archived) (err error) {
 	if err := checkUnlogged(r.Unlogged, found.Executed); err != nil {

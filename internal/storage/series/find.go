@@ -36,7 +36,12 @@ func (s *Series) Find(ctx context.Context, t stream.Target) (stream.Place, error
 		return stream.Place{}, s.outside(stream.ErrPurged)
 	}
 	if !t.GTID.IsZero() {
-		return s.findGTID(ctx, s.files[i], t.GTID)
+		place, err := s.findGTID(ctx, s.files[i], t.GTID)
+		if i > 0 && errors.Is(err, stream.ErrNotYet) && !s.files[i].previous.IsMaria() {
+			// MySQL can leave an XA COMMIT that races with a rotation out of the next PREVIOUS_GTIDS.
+			return s.findGTID(ctx, s.files[i-1], t.GTID)
+		}
+		return place, err
 	}
 	r := s.reader(i, binlog.MagicSize)
 	defer r.release()
