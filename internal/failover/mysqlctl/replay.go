@@ -211,6 +211,12 @@ func (c Conn) Ready(ctx context.Context, serverID uint32, now map[string]string)
 	return nil
 }
 
+// ApplyInOrder gives a MySQL one worker, from the next start of its replay on. With several, an XA PREPARE can overtake
+// a statement that needs its locks, and the XA COMMIT then waits for that statement for ever.
+func (c Conn) ApplyInOrder(ctx context.Context) error {
+	return c.exec(ctx, "SET GLOBAL "+workersVariable+" = 1")
+}
+
 // ErrFiltered is returned for a server with replication filters.
 var ErrFiltered = errors.New("it would leave out transactions, because it has a replication filter")
 

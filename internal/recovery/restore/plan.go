@@ -185,7 +185,7 @@ func (r *Restorer) planFor(
 		return nil
 	}
 	g := Goal{History: r.Binlog.Status().Histories.Of(place.Position.File), r: r, place: place, skip: st.how.Skip}
-	doubts, err := g.unrepeatable(ctx, st.Executed, nil, nil)
+	doubts, _, err := g.unrepeatable(ctx, st.Executed, nil, nil)
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,10 @@ func (g Goal) Replay(
 	if err != nil {
 		return nil, err
 	}
-	statements, err := g.unrepeatable(ctx, st.Executed, hidden, fulltext)
+	statements, xa, err := g.unrepeatable(ctx, st.Executed, hidden, fulltext)
+	if err == nil && xa && !st.maria {
+		err = c.ApplyInOrder(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +102,7 @@ func (g Goal) Replay(
 		grown, err = hidden.read(ctx, c)
 	}
 	if grown { // the replay has created some
-		statements, err = g.unrepeatable(ctx, backup, hidden, fulltext)
+		statements, _, err = g.unrepeatable(ctx, backup, hidden, fulltext)
 	}
 	var replaces Doubts
 	if err == nil { // the replay may have added keys

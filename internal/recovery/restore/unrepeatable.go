@@ -34,22 +34,23 @@ type suspect struct {
 type suspects []*suspect
 
 // unrepeatable returns the doubts about the statements after a backup that can store other rows in a replay. It
-// skips the parts of the archive whose lists show no such statement.
+// skips the parts of the archive whose lists show no such statement. Those have no XA transactions, so xa reports
+// whether the replay may prepare one.
 func (g Goal) unrepeatable(
 	ctx context.Context,
 	backup gtid.Set,
 	hidden implicits,
 	fulltext []lexer.TableName,
-) (Doubts, error) {
+) (doubts Doubts, xa bool, err error) {
 	var all suspects
 	words := fulltexts{tables: slices.Clone(fulltext)}
 	needs := func(f *scan.Frame) bool { return all.needs(f) || words.needs(f) }
 	sieve := &scan.Sieve{Binlog: indexed{g.r.Binlog}, Needs: needs}
 	report := g.reporter(ctx)
-	err := g.eachLackingIn(ctx, sieve, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
+	err = g.eachLackingIn(ctx, sieve, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
 		report(tx.Position)
 		numbered := false
-		return true, eachEvent(in, func(e *scan.Event) {
+		err := eachEvent(in, func(e *scan.Event) {
 			const insertID = 2
 			if e.Header.Type == binlog.TypeIntvar && len(e.Data) > binlog.HeaderSize {
 				numbered = numbered || e.Data[binlog.HeaderSize] == insertID
@@ -60,13 +61,15 @@ func (g Goal) unrepeatable(
 				numbered = false
 			}
 		})
+		xa = xa || tx.Outcome == scan.Prepared
+		return true, err
 	})
-	doubts := append(all.doubts(), words.doubts()...)
+	doubts = append(all.doubts(), words.doubts()...)
 	if err != nil && ctx.Err() == nil { // the replay shows whether the binlog is really lost
 		doubts.Add("statement", "it is unknown whether statements give other results in a replay: "+err.Error())
-		err = nil
+		xa, err = true, nil
 	}
-	return doubts, err
+	return doubts, xa, err
 }
 
 // reporter returns a function that reports how far a search in the binlog has come.

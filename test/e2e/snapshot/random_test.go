@@ -303,14 +303,10 @@ var statementScripts = []script{
 	{
 		"DROP PROCEDURE IF EXISTS d.p#", "CREATE PROCEDURE d.p#() DO #", "DROP VIEW IF EXISTS d.v#",
 		"CREATE VIEW d.v# AS SELECT # AS n", "DROP TRIGGER IF EXISTS d.g#",
-		"CREATE TRIGGER d.g# BEFORE DELETE ON d.sums FOR EACH ROW DO #", "CREATE DATABASE IF NOT EXISTS e",
-		rotation,
+		"CREATE TRIGGER d.g# BEFORE DELETE ON d.sums FOR EACH ROW DO #", "CREATE DATABASE IF NOT EXISTS d",
+		"FLUSH BINARY LOGS",
 	},
 }
-
-// rotation runs alone. MySQL can leave a concurrent XA COMMIT out of the next file's Previous_gtids, and a restore
-// across that file is then refused.
-const rotation = "FLUSH BINARY LOGS"
 
 const emptyTransaction = "SET gtid_next = 'eeeeeeee-eeee-eeee-eeee-eeeeeeeeeeee:#'; BEGIN; COMMIT; " +
 	"SET gtid_next = AUTOMATIC"
@@ -349,13 +345,9 @@ func (s *site) load(x trial, r *rand.Rand, pause *sync.RWMutex) (stop func()) {
 						return
 					}
 					time.Sleep(rig.Between(r, 0, longest))
-					lock := pause.RLocker()
-					if sql == rotation {
-						lock = pause
-					}
-					lock.Lock()
+					pause.RLock()
 					err := session.Exec(s.Context(), strings.ReplaceAll(sql, "#", id))
-					lock.Unlock()
+					pause.RUnlock()
 					if err != nil {
 						s.Errorf("%s: %v", sql, err)
 						return
