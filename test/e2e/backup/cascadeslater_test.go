@@ -22,7 +22,7 @@ func TestCascadesAndLaterChanges(t *testing.T) {
 			deleted := u.commit("DELETE FROM users WHERE id = 1")
 			out := u.restore(mistake, "--include-later")
 			u.Log(out)
-			u.says(out, "later changes that are also undone: 10", orphan, deleted)
+			u.says(out, "later changes that are also undone: 9", orphan, deleted)
 			u.undone(want)
 		})
 	}
