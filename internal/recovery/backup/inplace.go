@@ -116,7 +116,7 @@ func (a *Archive) planClone(ctx context.Context, r Request, into *Into) (c *choi
 	if condition := h.condition(); err == nil && condition != "" {
 		c.Clone.Say(condition)
 	}
-	p.doubtClone(h.doubt) // a dry run must show what the files already tell
+	p.doubtClone(c.clone.files.doubt) // a dry run must show what the files already tell
 	if !h.innoDB {
 		p.doubtClone(h.relaxed)
 	}
@@ -136,6 +136,11 @@ func (c *choice) estimate(ctx context.Context) (p Plan, err error) {
 			return p, err
 		}
 		logged = log.Brief()
+		if h.snapshot && m.Server.Maria() && h.doubt == "" {
+			if c.clone.files.doubt, err = ariaDoubt(ctx, c.Dir, log); err != nil {
+				return p, err
+			}
+		}
 	}
 	if logged.Executed.IsEmpty() {
 		c.Clone.Say("the clone's binlog files do not show its GTIDs. So only its recovery shows whether the archive " +

@@ -105,8 +105,12 @@ func (h handed) condition() string {
 	case h.innoDB:
 		return "the snapshot must be atomic, and of a server with binlog_order_commits = ON, which is the default"
 	}
-	return "the snapshot must be atomic, and of a server with sync_binlog = 1 and " +
+	text := "the snapshot must be atomic, and of a server with sync_binlog = 1 and " +
 		"innodb_flush_log_at_trx_commit = 1. Tables of other engines than InnoDB must have been flushed and locked"
+	if version.IsMariaDB(h.version) {
+		text += ", and no statement may just have been changing an account or a stored program"
+	}
+	return text
 }
 
 // recoverMySQL recovers the snapshot of a MySQL, and sets its GTIDs. InnoDB commits a GTID together with its changes,

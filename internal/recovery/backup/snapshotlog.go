@@ -61,6 +61,7 @@ type logged struct {
 	body uint64 // the position after its GTID event
 	// twoPhase means that the server has prepared it in InnoDB, unless it changed nothing there.
 	rows, twoPhase bool
+	aria           bool // see changesAria
 	imprint        imprint
 }
 
@@ -103,6 +104,7 @@ func nextLogged(in *scan.Reader) (t logged, _ error) {
 		if e.Statement != nil && e.Header.Type == binlog.TypeQuery {
 			q, _ := binlog.ParseQuery(e.Data, e.Checksum) // the reader has parsed it
 			t.twoPhase = q.HasXID()
+			t.aria = t.aria || changesAria(e.Statement)
 		}
 		t.rows = t.rows || e.Change != ""
 		t.twoPhase = t.twoPhase || e.Header.Type == binlog.TypeXID || e.Header.Type == binlog.TypeXAPrepare

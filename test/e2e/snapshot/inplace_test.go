@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/scratch"
@@ -39,8 +40,10 @@ func TestInPlace(t *testing.T) {
 			t.Parallel()
 			s := newSite(t, flavour)
 			s.query(s.source, "CREATE TABLE d.t (id INT PRIMARY KEY); CREATE TABLE d.gone LIKE d.t; "+
-				"CREATE EVENT d.e ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DELETE FROM d.t; "+
-				"INSERT INTO d.t VALUES (1); FLUSH BINARY LOGS")
+				"CREATE EVENT d.e ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DELETE FROM d.t")
+			s.awaitReplica()
+			s.query(s.replica, "FLUSH BINARY LOGS") // MariaDB's snapshot gets a doubt just after a CREATE EVENT
+			s.query(s.source, "INSERT INTO d.t VALUES (1); FLUSH BINARY LOGS")
 			s.awaitReplica()
 			if !flavour.MariaDB() {
 				s.query(s.replica, "SET PERSIST max_connections = 77; SET PERSIST_ONLY "+shortWords)
@@ -66,6 +69,9 @@ func TestInPlace(t *testing.T) {
 			t.Run("table", func(t *testing.T) { s.in(t).restoresTable(forTable) })
 			t.Run("replica", func(t *testing.T) { s.in(t).restoresReplica(forReplica) })
 			t.Run("killed", func(t *testing.T) { s.in(t).killsRestore() })
+			if flavour.MariaDB() {
+				t.Run("account", func(t *testing.T) { s.in(t).doubtsAccount() })
+			}
 			t.Run("foreign", func(t *testing.T) { s.in(t).refusesOtherTransactions() })
 			t.Run("archive", func(t *testing.T) { s.in(t).refusesWithArchive(early) })
 		})
@@ -243,6 +249,40 @@ func (s *site) restoresReplica(clone string) {
 	s.leaves(again, 9, "the clone has FULLTEXT indexes", "--in-place", "--to=latest", "--dry-run", "--strict")
 	if o := s.inPlace(again, "--to=latest", "--variable", shortWords); o.Plan.Left != 1 {
 		s.Errorf("the plan has %d transactions, want 1", o.Plan.Left)
+	}
+}
+
+// doubtsAccount checks that only the snapshot of a MariaDB from just after an account statement gets a doubt.
+func (s *site) doubtsAccount() {
+	for _, tc := range []struct {
+		sql, want string
+		code      int
+		idle      time.Duration // between the last commit and the server's last write
+	}{
+		{"CREATE USER fresh", "which changes an account", 9, 0},
+		{"DO 1", "to replay", 0, time.Minute},
+		{"DO SLEEP(2); INSERT INTO d.t VALUES (90); DELETE FROM d.t WHERE id = 90", "to replay", 0, 0},
+	} {
+		s.query(s.source, tc.sql)
+		s.awaitArchive()
+		clone, now := s.snapshot(s.source), time.Now()
+		files, err := filepath.Glob(clone + "/*")
+		s.must(err)
+		for _, file := range files {
+			s.must(os.Chtimes(file, now, now))
+		}
+		s.must(os.Chtimes(clone+"/aria_log_control", now, now.Add(tc.idle)))
+		s.leaves(
+			clone,
+			tc.code,
+			tc.want,
+			"--in-place",
+			"--to=latest",
+			"--dry-run",
+			"--strict",
+			"--variable",
+			shortWords,
+		)
 	}
 }
 

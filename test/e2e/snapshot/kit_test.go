@@ -225,7 +225,10 @@ func (s *site) command(args ...string) *exec.Cmd {
 	s.Cleanup(cancel)
 	owner, err := scratch.FindOwner("", "")
 	s.must(err)
-	cmd := rig.Command(ctx, s.T, slices.Concat(args, s.archive, []string{"--mysqld", s.mysqld, "--run-as", owner.Name})...)
+	cmd := rig.Command(
+		ctx,
+		s.T,
+		slices.Concat(args, s.archive, []string{"--mysqld", s.mysqld, "--run-as", owner.Name})...)
 	if args[0] == "backup" {
 		cmd.Args = append(cmd.Args, "--work-dir", s.work)
 	}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,8 +42,9 @@ type trial struct {
 	onlyRows bool
 	// unordered lets a MySQL replica commit in any order.
 	unordered bool
-	noXA      bool
-	stored    bool // it goes through `backup create --from-dir`
+	// safe leaves out what a MariaDB cannot recover exactly: XA, and changes of accounts and stored programs.
+	safe   bool
+	stored bool // it goes through `backup create --from-dir`
 	// want has the allowed results, if they are fewer than in the manual.
 	want []string
 }
@@ -60,10 +62,10 @@ func knownTrials(maria bool) []trial {
 	if maria {
 		return []trial{
 			{
-				replica: true, binlog: 1, redo: 2, block: true, onlyRows: true, noXA: true, stored: true,
+				replica: true, binlog: 1, redo: 2, block: true, onlyRows: true, safe: true, stored: true,
 				want: []string{doubted, exact}, // InnoDB may just have synced
 			},
-			{binlog: 1, redo: 1, noXA: true},
+			{binlog: 1, redo: 1, safe: true},
 		}
 	}
 	return []trial{
@@ -77,8 +79,9 @@ func randomTrial(r *rand.Rand, i int, maria bool) trial {
 	syncs := [][2]int{{1, 1}, {1, 2}, {0, 1}, {0, 2}, {1, 1}, {1, 0}, {0, 0}}[i%7]
 	x := trial{
 		replica: i%2 == 0, binlog: syncs[0], redo: syncs[1], block: r.IntN(4) > 0, myISAM: !maria && r.IntN(6) == 0,
-		onlyRows: r.IntN(5) == 0, stored: r.IntN(8) == 0, noXA: maria && r.IntN(2) == 0,
+		onlyRows: r.IntN(5) == 0, stored: r.IntN(8) == 0, safe: maria && r.IntN(2) == 0,
 	}
+	x.safe = x.safe || maria && x.stored // `backup create` only prints that condition
 	x.unordered = x.replica && !maria && !x.synced() && r.IntN(3) == 0
 	return x
 }
@@ -91,7 +94,7 @@ func (x trial) allows(result string, maria bool) bool {
 	case x.want != nil:
 		return slices.Contains(x.want, result)
 	case x.synced(): // MariaDB cannot recover each XA transaction, and gives a new GTID to some DDL
-		return result == exact || maria && (result == doubted && !x.noXA || result == refused && !x.onlyRows)
+		return result == exact || maria && (result == doubted && !x.safe || result == refused && !x.onlyRows)
 	}
 	return result != wrong || maria || x.myISAM
 }
@@ -120,8 +123,8 @@ func TestRandom(t *testing.T) {
 					row := fmt.Sprintf("%d, %d\tInnoDB", x.binlog, x.redo)
 					if x.myISAM {
 						row += ", MyISAM"
-					} else if x.noXA {
-						row += ", no XA"
+					} else if x.safe {
+						row += ", safe statements"
 					}
 					if counts[row] == nil {
 						counts[row] = map[string]int{}
@@ -308,6 +311,8 @@ var statementScripts = []script{
 	},
 }
 
+var unsafeScript = regexp.MustCompile(`^(XA|DROP USER|DROP PROCEDURE) `)
+
 const emptyTransaction = "SET gtid_next = 'eeeeeeee-eeee-eeee-eeee-eeeeeeeeeeee:#'; BEGIN; COMMIT; " +
 	"SET gtid_next = AUTOMATIC"
 
@@ -329,7 +334,7 @@ func (s *site) load(x trial, r *rand.Rand, pause *sync.RWMutex) (stop func()) {
 		all = append(all, script{emptyTransaction})
 	}
 	for i, statements := range all {
-		if x.noXA && strings.HasPrefix(statements[0], "XA ") {
+		if x.safe && unsafeScript.MatchString(statements[0]) {
 			continue
 		}
 		session, err := s.source.Session(s.Context())
