@@ -264,8 +264,12 @@ func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mys
 			"recover one that is just being prepared")
 	}
 	for xid, step := range steps {
-		if verb := map[scan.Outcome]string{scan.XACommit: "COMMIT", scan.XARollback: "ROLLBACK"}[step]; verb != "" {
-			err = cmp.Or(err, conn.ExecAll(ctx, "SET sql_log_bin = 0", "XA "+verb+" "+xid))
+		switch step {
+		case scan.XACommit:
+			err = cmp.Or(err, conn.ExecAll(ctx, "SET sql_log_bin = 0", "XA COMMIT "+xid))
+		case scan.XARollback:
+			err = cmp.Or(err, conn.ExecAll(ctx, "SET sql_log_bin = 0", "XA ROLLBACK "+xid))
+		default:
 		}
 	}
 	return err

@@ -340,7 +340,10 @@ func (s *site) load(x trial, r *rand.Rand, pause *sync.RWMutex) (stop func()) {
 		session, err := s.source.Session(s.Context())
 		s.must(err)
 		r, rows := rand.New(rand.NewPCG(r.Uint64(), 0)), i < len(rowScripts)
-		longest := map[bool]time.Duration{true: 30 * time.Millisecond, false: 250 * time.Millisecond}[rows]
+		longest := 250 * time.Millisecond
+		if rows {
+			longest = 30 * time.Millisecond
+		}
 		running.Go(func() {
 			defer func() { _ = session.Close() }()
 			for !stopped.Load() {
