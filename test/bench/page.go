@@ -174,8 +174,9 @@ func (all results) runs() string {
 	}
 	var rows []string
 	for _, place := range places {
-		rows = append(rows, fmt.Sprintf("| %s | %s | %.0f to %.0f µs |", strings.Join(names[place], ", "), place,
-			slices.Min(syncs[place]), slices.Max(syncs[place])))
+		span := []string{fmt.Sprintf("%.0f", slices.Min(syncs[place])), fmt.Sprintf("%.0f", slices.Max(syncs[place]))}
+		rows = append(rows, fmt.Sprintf("| %s | %s | %s µs |", strings.Join(names[place], ", "), place,
+			strings.Join(slices.Compact(span), " to ")))
 	}
 	return strings.Join(rows, "\n")
 }

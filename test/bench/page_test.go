@@ -65,7 +65,7 @@ func TestRuns(t *testing.T) {
 	}
 	all := results{"commits": ran(true, 4, 300), "leader": ran(false, 3, 400), "failover": ran(true, 1, 200)}
 	const want = "| `commits` (4), `failover` (1) | production | 9 | m | 200 to 300 µs |\n" +
-		"| `leader` (3) | basic | 9 | m | 400 to 400 µs |"
+		"| `leader` (3) | basic | 9 | m | 400 µs |"
 	if got := all.runs(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
