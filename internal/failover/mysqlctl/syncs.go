@@ -31,13 +31,20 @@ func syncsEachCommit(st instance.State) bool {
 	return st.Variables["sync_binlog"] == "1" && st.Variables["innodb_flush_log_at_trx_commit"] == "1"
 }
 
-// StartTime returns when the process of the server has started, in seconds of its own clock.
+// StartTime returns when the process of the server has started, in seconds of its own clock. It waits until that
+// second is over, so that no later process can have the same result.
 func (c Conn) StartTime(ctx context.Context) (int64, error) {
-	query := startTime
+	// This is exact, because the server computes both values from the start of the statement.
+	query := "SELECT UNIX_TIMESTAMP() - CAST(variable_value AS SIGNED) AS started, variable_value AS uptime " +
+		"FROM performance_schema.global_status WHERE variable_name = 'Uptime'"
 	if c.MariaDB() {
 		query = strings.Replace(query, "performance_schema", "information_schema", 1)
 	}
-	v, err := c.row(ctx, query)
+	var v map[string]string
+	err := instance.AfterFirstSecond(ctx, func() (_ bool, err error) {
+		v, err = c.row(ctx, query)
+		return v["uptime"] == "0", err
+	})
 	if err != nil {
 		return 0, fmt.Errorf("ask the server for its start: %w", err)
 	}

@@ -36,3 +36,32 @@ func TestSkipSyncs(t *testing.T) {
 		})
 	}
 }
+
+// TestStartTime: a server that is killed at once has another start time, although it can start in 0.4 s.
+func TestStartTime(t *testing.T) {
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MySQL97, mysqltest.MariaDB118} {
+		t.Run(string(flavour), func(t *testing.T) {
+			ctx := t.Context()
+			inst := mysqltest.Start(t, mysqltest.Options{Flavour: flavour})
+			if err := inst.CreateUser(ctx, mysqltest.User{Name: "u", Password: "p", Grants: "ALL"}); err != nil {
+				t.Fatal(err)
+			}
+			s := Server{Name: "db", Host: inst.Host, Port: uint16(inst.Port), User: "u", Password: "p"}
+			var last int64
+			for range 3 {
+				inst.Kill()
+				if err := inst.Start(ctx); err != nil {
+					t.Fatal(err)
+				}
+				on(t, s, func(c Conn) error {
+					started, err := c.StartTime(ctx)
+					if err == nil && started <= last {
+						t.Errorf("the process has started at %d, and the one before it at %d", started, last)
+					}
+					last = started
+					return err
+				})
+			}
+		})
+	}
+}

@@ -50,9 +50,6 @@ const (
 	atOnce = time.Second
 	// usuallyAtOnce is how long Wait waits for the second connection before it reports that only one has closed.
 	usuallyAtOnce = 50 * time.Millisecond
-	// startTime is exact, because the server computes both values from the start of the statement.
-	startTime = "SELECT UNIX_TIMESTAMP() - CAST(variable_value AS SIGNED) AS started " +
-		"FROM performance_schema.global_status WHERE variable_name = 'Uptime'"
 )
 
 // errFull is returned if a session has got the connection that MySQL reserves for administrators.
@@ -73,14 +70,20 @@ func (d Dialer) Watchdog(ctx context.Context, s Server) (*Watchdog, error) {
 		}
 	}
 	if !w.idler.MariaDB() {
-		v, err := Conn{Client: w.idler}.row(ctx, startTime)
-		if refused := new(wire.Error); err != nil && !errors.As(err, &refused) {
+		started, err := Conn{Client: w.idler}.StartTime(ctx)
+		if err == nil {
+			w.started = strconv.FormatInt(started, 10)
+		} else if !hidesStart(err) {
 			w.Close()
 			return nil, err
 		}
-		w.started = v["started"]
 	}
 	return w, nil
+}
+
+// hidesStart reports whether an error of StartTime is a refusal, or an answer without a time.
+func hidesStart(err error) bool {
+	return errors.As(err, new(*wire.Error)) || errors.Is(err, strconv.ErrSyntax)
 }
 
 // Started identifies the process of a MySQL server by its start time. It returns "" if that is not known.

@@ -284,7 +284,7 @@ func newWorld(t *testing.T, seed uint64, maria bool) *world {
 	values := map[string]json.RawMessage{followKey: followed{Server: "db1"}.value()}
 	for i := range 3 {
 		name := fmt.Sprintf("db%d", i+1)
-		m := &machine{w: w, up: true, cut: map[*member]bool{}, ahead: w.skew(), replica: i > 0}
+		m := &machine{w: w, up: true, cut: map[*member]bool{}, ahead: w.skew(), began: 1000, replica: i > 0}
 		m.waits = make(chan struct{})
 		m.timesOut = w.rng.IntN(4) == 0
 		m.settings = settings{

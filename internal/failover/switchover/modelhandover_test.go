@@ -31,7 +31,7 @@ func TestModelHandover(t *testing.T) {
 				for i, scene := range scenes {
 					w.locked(func() {
 						for _, m := range w.machines {
-							m.quiet = false
+							m.quiet, m.ordinary = false, true
 							m.accounts = func(s *instancetest.Server) { s.Clients = map[string]string{} }
 						}
 					})

@@ -30,7 +30,7 @@ func TestModelRelaxed(t *testing.T) {
 				w.locked(func() { w.machines[0].quiet = true })
 				w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 				w.playRejoins(ctx, variable.RejoinOff, []func(context.Context, *machine){
-					w.relaxedRestarts, w.allLosePower, w.acceptedRisk, w.relaxedIsCopied,
+					w.relaxedRestarts, w.crashInFirstSecond, w.allLosePower, w.acceptedRisk, w.relaxedIsCopied,
 				})
 			})
 		})
@@ -97,6 +97,20 @@ func (w *world) relaxedRestarts(ctx context.Context, source *machine) {
 		w.expect((got == "") == (tc.want == "") && strings.Contains(got, tc.want), "%s: got %q", tc.steps, got)
 		w.until("the record ends", func() bool { return w.settings.Values[formats.RelaxedKey] == nil })
 	}
+}
+
+// crashInFirstSecond: a fast server starts, is checked, crashes and starts again, all without a pause.
+func (w *world) crashInFirstSecond(ctx context.Context, source *machine) {
+	m := w.replicas(source, func(*machine) {})[0]
+	time.Sleep(time.Until(time.Now().Add(time.Second).Truncate(time.Second)))
+	w.locked(func() {
+		restartNormally(m)
+		m.relaxed = true
+	})
+	w.expect(len(w.verifyRelaxed(ctx)) == 0, "a normal stop counts as a crash")
+	w.locked(func() { powerCycle(m) })
+	w.expect(len(w.verifyRelaxed(ctx)) == 1, "the crash goes unnoticed")
+	w.until("the record ends", func() bool { return w.settings.Values[formats.RelaxedKey] == nil })
 }
 
 // allLosePower: the replicas are back first. kingbus waits for the source, which keeps its role despite its own doubt.

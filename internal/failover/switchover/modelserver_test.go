@@ -35,6 +35,7 @@ type machine struct {
 	// stopping means that the server is being stopped: see stop. ended means that it has stopped that way.
 	stopping, ended bool
 	ahead           time.Duration // error of its clock
+	began           int64         // the second of its last start
 
 	settings
 	work
@@ -58,6 +59,8 @@ type machine struct {
 	waiting gtid.Set
 	client  int
 	spared  bool // the managing account may not end that connection
+	// ordinary means that no client has SYSTEM_USER, so that none is spared.
+	ordinary bool
 	// locker is the connection that waits for the global read lock, which keeps others from writing.
 	locker      int
 	connections int           // that have ever begun
@@ -116,7 +119,7 @@ func (m *machine) start() {
 		return
 	}
 	m.up, m.ended, m.decided, m.offline = true, false, false, false
-	m.life++
+	m.life, m.began = m.life+1, time.Now().Unix()
 	m.readOnly, m.replicating = m.startsReadOnly, m.replica
 	if m.w.maria { // its configuration
 		m.readOnly, m.semiSync, m.readOnlySessions, m.changes = true, true, false, 0
@@ -155,7 +158,7 @@ func (m *machine) write() {
 	one := m.next()
 	if m.semiSync {
 		m.connections++
-		m.waiting, m.client, m.spared = one, m.connections, m.w.rng.IntN(4) == 0
+		m.waiting, m.client, m.spared = one, m.connections, m.w.rng.IntN(4) == 0 && !m.ordinary
 		m.wrote = time.Now()
 		return
 	}

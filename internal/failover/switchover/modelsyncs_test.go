@@ -51,8 +51,9 @@ func (m *machine) checkDurable() {
 func (m *machine) runSyncs(sql string) (done bool, columns []string, rows [][]string, err error) {
 	var point string
 	switch has := func(text string) bool { return strings.Contains(sql, text) }; {
-	case has(" AS started "):
-		point, columns, rows = "start time", []string{"started"}, [][]string{{fmt.Sprint(1000 + m.life)}}
+	case has(" AS started,"):
+		point, columns = "start time", []string{"started", "uptime"}
+		rows = [][]string{{fmt.Sprint(m.began), fmt.Sprint(time.Now().Unix() - m.began)}}
 	case has(" AS resyncs"):
 		point, columns, rows = "token", []string{"resyncs"}, [][]string{{fmt.Sprint(m.resyncs)}}
 	case has("GLOBAL sync_binlog") && m.denied:

@@ -1,6 +1,11 @@
 package instance
 
-import "context"
+import (
+	"context"
+	"time"
+
+	"kingbus/internal/base/notify"
+)
 
 // MariaChanges counts the changes that kingbus has made since the start of a MariaDB. Package mysqlctl
 // keeps the count.
@@ -47,4 +52,19 @@ func (s *State) readUptime(ctx context.Context, c Conn) error {
 	v, err := Show(ctx, c, "SHOW GLOBAL STATUS LIKE 'Uptime'")
 	s.Uptime = seconds(v["uptime"])
 	return err
+}
+
+// AfterFirstSecond calls read again while it reports an uptime of 0, for one second at most. A server knows its start
+// only in whole seconds, and a fast one can start twice within one. So that time identifies a process only after the
+// process has outlived its first second. All calls of read must use one connection.
+func AfterFirstSecond(ctx context.Context, read func() (first bool, err error)) error {
+	const pauses = 20
+	for left := pauses; ; left-- {
+		if first, err := read(); err != nil || !first || left == 0 {
+			return err
+		}
+		if !notify.Pause(ctx, time.Second/pauses) {
+			return ctx.Err()
+		}
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
@@ -85,6 +86,10 @@ func serverOf(s *instance.State) string {
 func startOf(ctx context.Context, c instance.Conn) (int64, error) {
 	var before int64
 	var s instance.State
+	readUptime := func() (first bool, err error) {
+		err = s.Add(ctx, c, instance.Uptime)
+		return s.Knows(instance.Uptime) && s.Uptime < time.Second, err
+	}
 	for range 4 {
 		row, err := instance.Row(ctx, c, "SELECT UNIX_TIMESTAMP() AS clock")
 		now, unreadable := strconv.ParseInt(row["clock"], 10, 64)
@@ -94,7 +99,7 @@ func startOf(ctx context.Context, c instance.Conn) (int64, error) {
 		if now == before && s.Knows(instance.Uptime) {
 			return now - int64(s.Uptime.Seconds()), nil
 		}
-		if err := s.Add(ctx, c, instance.Uptime); err != nil {
+		if err := instance.AfterFirstSecond(ctx, readUptime); err != nil {
 			return 0, err
 		}
 		before = now

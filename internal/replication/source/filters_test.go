@@ -65,3 +65,12 @@ func TestFilterInherited(t *testing.T) {
 		}
 	}
 }
+
+// TestStartInFirstSecond: the next process could start in the same second, and would then inherit the filter.
+func TestStartInFirstSecond(t *testing.T) {
+	server := &tickingServer{instancetest.MySQL(fakeUUID), 1e9}
+	server.Uptime = 0
+	if started, err := startOf(t.Context(), server); err != nil || started != 1e9 || server.Uptime < time.Second {
+		t.Errorf("got %d at an uptime of %s: %v", started, server.Uptime, err)
+	}
+}
