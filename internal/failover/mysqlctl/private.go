@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
@@ -17,6 +19,49 @@ import (
 // which is a third of the work for a small one. It stops with an error at a change in statement format.
 func (c Conn) ReplayRows(ctx context.Context, from Replication) error {
 	return c.replay(ctx, from, "CHANGE REPLICATION SOURCE TO REQUIRE_ROW_FORMAT = 1 /*!80027 , GTID_ONLY = 1 */")
+}
+
+// Blocked is the only worker of a MySQL, which waits for a metadata lock. No other worker can have that lock.
+type Blocked struct {
+	id uint64
+	// State is from the process list. It is "" if the applier is not blocked.
+	State string
+}
+
+// AtDatabase reports whether the lock is that of a whole database.
+func (b Blocked) AtDatabase() bool { return b.State == "Waiting for schema metadata lock" }
+
+// Blocked returns the worker of a MySQL if that is blocked.
+func (c Conn) Blocked(ctx context.Context) (b Blocked, err error) {
+	v, err := c.row(ctx, "SELECT @@GLOBAL."+workersVariable+" AS workers")
+	if err != nil || v["workers"] != "1" {
+		return b, err
+	}
+	threads, err := instance.Rows(ctx, c, "SHOW PROCESSLIST")
+	for _, t := range threads {
+		if t["User"] == "system user" && strings.HasSuffix(t["State"], " metadata lock") {
+			b.State = t["State"]
+			b.id, err = strconv.ParseUint(t["Id"], 10, 64)
+		}
+	}
+	return b, err
+}
+
+// Pass interrupts a blocked worker, and continues the replay after its transaction. The server keeps the GTID.
+func (c Conn) Pass(ctx context.Context, b Blocked, g gtid.GTID) error {
+	if err := c.exec(ctx, fmt.Sprint("KILL QUERY ", b.id), "STOP REPLICA"); err != nil {
+		return err
+	}
+	var skip gtid.Set
+	skip.Add(g)
+	st, err := c.Replayed(ctx)
+	if err == nil {
+		err = c.Adjust(ctx, st, gtid.Set{}, skip)
+	}
+	if err != nil {
+		return err
+	}
+	return c.Resume(ctx)
 }
 
 // OtherEngines returns the engine of each table that is not an InnoDB table.

@@ -216,6 +216,10 @@ func (g Goal) await(ctx context.Context, c mysqlctl.Conn, show func(looked)) (st
 				return st, err
 			}
 			connected = time.Now() // the probe may have waited for the store
+		case time.Since(moved) > stallTime && !st.maria:
+			if err := g.unblock(ctx, c, st, time.Since(moved)); err != nil {
+				return st, err
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -225,18 +229,52 @@ func (g Goal) await(ctx context.Context, c mysqlctl.Conn, show func(looked)) (st
 	}
 }
 
+// unblock handles a MySQL whose applier waits for a lock of a prepared XA transaction, which only that applier can end.
+//
+// The transaction that opens a table first also locks its database. At the source, the table may have been open
+// already, so CREATE DATABASE IF NOT EXISTS has not waited there. The lock shows that the database exists, so that
+// statement would change nothing. Other DDL needs the locks of the tables too, and has therefore waited at the source.
+func (g Goal) unblock(ctx context.Context, c mysqlctl.Conn, st looked, waited time.Duration) error {
+	b, err := c.Blocked(ctx)
+	if err != nil || b.State == "" {
+		return err
+	}
+	next, ensures, err := g.nextIs(ctx, st, (*scan.Statement).EnsuresDatabase)
+	switch {
+	case err != nil:
+		return err
+	case ensures && b.AtDatabase():
+		return c.Pass(ctx, b, next)
+	case waited > connectTime:
+		return fmt.Errorf("%w: %s is in the state %q, probably because of a prepared XA transaction", ErrApply, next,
+			b.State)
+	}
+	return nil
+}
+
 // importsNext reports whether the next transaction of a server imports a tablespace. The server's error looks like
 // a fault of its machine.
-func (g Goal) importsNext(ctx context.Context, st looked) (imports bool) {
-	// If the binlog cannot be read, the server's error stands.
-	_ = g.eachLacking(ctx, st.Executed, func(in *scan.Reader, _ *scan.Transaction) (bool, error) {
+func (g Goal) importsNext(ctx context.Context, st looked) bool {
+	_, imports, _ := g.nextIs(ctx, st, func(s *scan.Statement) bool { // if that fails, the server's error stands
+		imports, _ := s.UsesFiles()
+		return imports
+	})
+	return imports
+}
+
+// nextIs returns the next transaction of a server, and whether it ends with a certain statement.
+func (g Goal) nextIs(
+	ctx context.Context, st looked, match func(*scan.Statement) bool,
+) (next gtid.GTID, is bool, err error) {
+	err = g.eachLacking(ctx, st.Executed, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
+		next = tx.GTID
 		return false, eachEvent(in, func(e *scan.Event) {
 			if e.Statement != nil && !e.Statement.Comment {
-				imports, _ = e.Statement.UsesFiles()
+				is = match(e.Statement)
 			}
 		})
 	})
-	return imports
+	return next, is, err
 }
 
 // probe reads the next transaction that a server needs. The server itself would wait for ever if the archive

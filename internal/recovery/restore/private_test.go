@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/test/kit/historytest"
+	"kingbus/test/kit/instancetest"
 )
 
 // memoryServer is a MySQL whose replay lacks a row of a MEMORY table. With a filter for that table, it ends, or
@@ -96,6 +98,49 @@ func TestMemoryTable(t *testing.T) {
 			warnings, err := g.Replay(t.Context(), c, noReplication, func(_, _ uint64) {})
 			if !strings.Contains(fmt.Sprint(err), want) || err == nil && len(warnings) != 1 {
 				t.Errorf("got %q and %v, want %v", warnings, err, want)
+			}
+		})
+	}
+}
+
+// blockedServer is a MySQL whose worker waits for a lock.
+type blockedServer struct {
+	memoryServer
+	workers, state string
+}
+
+func (s *blockedServer) Query(ctx context.Context, sql string) (*wire.Result, error) {
+	switch {
+	case strings.HasSuffix(sql, "AS workers"):
+		return instancetest.Result([]string{"workers"}, [][]string{{s.workers}}), nil
+	case sql == "SHOW PROCESSLIST":
+		return instancetest.Result([]string{"Id", "User", "State"}, [][]string{{"7", "system user", s.state}}), nil
+	}
+	return s.memoryServer.Query(ctx, sql)
+}
+
+// TestBlockedApplier: a replay does not wait for ever for a lock, unless another worker may have it.
+func TestBlockedApplier(t *testing.T) {
+	for name, tc := range map[string]struct {
+		workers, state string
+		want           error
+	}{
+		"a table":         {"1", "Waiting for table metadata lock", ErrApply},
+		"a database":      {"1", "Waiting for schema metadata lock", ErrApply},
+		"several workers": {"2", "Waiting for table metadata lock", context.DeadlineExceeded},
+		"a long change":   {"1", "altering table", context.DeadlineExceeded},
+	} {
+		historytest.RunBubble(t, name, func(t *testing.T) {
+			g, err := newRig(t).Locate(t.Context(), Moment{Latest: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*connectTime)
+			defer cancel()
+			running := memoryServer{has: "1-9", code: "0", applies: "Yes", receives: "Yes"}
+			c := mysqlctl.Conn{Client: &blockedServer{running, tc.workers, tc.state}}
+			if _, err = g.Replay(ctx, c, noReplication, func(_, _ uint64) {}); !errors.Is(err, tc.want) {
+				t.Errorf("got %v", err)
 			}
 		})
 	}

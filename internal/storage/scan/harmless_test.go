@@ -36,6 +36,23 @@ func TestHarmless(t *testing.T) {
 	}
 }
 
+func TestEnsuresDatabase(t *testing.T) {
+	for text, want := range map[string]bool{
+		"CREATE DATABASE IF NOT EXISTS d":                             true,
+		"/* a tool */ create schema if not exists `d` charset latin1": true,
+		"CREATE DATABASE /*!32312 IF NOT EXISTS*/ `d`":                true,
+
+		"CREATE DATABASE d":                     false,
+		"CREATE DATABASE /* IF NOT EXISTS */ d": false,
+		"CREATE TABLE IF NOT EXISTS d (id INT)": false,
+		"DROP DATABASE IF EXISTS d":             false,
+	} {
+		if s := (Statement{Text: text, dialect: dialectOf(0, "8.4.2")}); s.EnsuresDatabase() != want {
+			t.Errorf("%q: got %t", text, !want)
+		}
+	}
+}
+
 func TestEmptied(t *testing.T) {
 	for text, want := range map[string]string{
 		"TRUNCATE TABLE `d`.`m`":    "`d`.`m`",

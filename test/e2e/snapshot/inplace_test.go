@@ -71,6 +71,8 @@ func TestInPlace(t *testing.T) {
 			t.Run("killed", func(t *testing.T) { s.in(t).killsRestore() })
 			if flavour.MariaDB() {
 				t.Run("account", func(t *testing.T) { s.in(t).doubtsAccount() })
+			} else {
+				t.Run("locked database", func(t *testing.T) { s.in(t).passesLockedDatabase() })
 			}
 			t.Run("foreign", func(t *testing.T) { s.in(t).refusesOtherTransactions() })
 			t.Run("archive", func(t *testing.T) { s.in(t).refusesWithArchive(early) })
@@ -249,6 +251,22 @@ func (s *site) restoresReplica(clone string) {
 	s.leaves(again, 9, "the clone has FULLTEXT indexes", "--in-place", "--to=latest", "--dry-run", "--strict")
 	if o := s.inPlace(again, "--to=latest", "--variable", shortWords); o.Plan.Left != 1 {
 		s.Errorf("the plan has %d transactions, want 1", o.Plan.Left)
+	}
+}
+
+// passesLockedDatabase replays a statement that the source has run while an XA transaction was prepared. Only on the
+// scratch server is that transaction the first to open its table, so only there it locks the database.
+func (s *site) passesLockedDatabase() {
+	s.query(s.source, "CREATE TABLE d.xa (id INT); INSERT INTO d.xa VALUES (1)")
+	clone := s.snapshot(s.source)
+	s.query(s.source, "XA START 'a'; INSERT INTO d.xa VALUES (2); XA END 'a'; XA PREPARE 'a'")
+	s.query(s.source, "CREATE DATABASE IF NOT EXISTS d; XA COMMIT 'a'; INSERT INTO d.xa VALUES (3)")
+	s.awaitArchive()
+	s.run(0, "restore", "into", clone, "--in-place", "--to=latest")
+	restored := s.startOn(clone)
+	rows := s.query(restored, "SELECT GROUP_CONCAT(id ORDER BY id) FROM d.xa")
+	if has, want := s.executed(restored), s.executed(s.source); rows != "1,2,3" || !has.Equal(want) {
+		s.Errorf("got the rows %s and the GTIDs %s, want %s", rows, has, want)
 	}
 }
 

@@ -271,6 +271,9 @@ func (s *site) reset(x trial, db *mysqltest.Instance) {
 		s.query(s.replica, fmt.Sprint("STOP REPLICA; SET GLOBAL replica_preserve_commit_order = ", !x.unordered,
 			"; START REPLICA"))
 	}
+	if x.safe { // a snapshot gets a doubt if its last binlog file has a recent DROP USER, such as those above
+		s.query(db, "FLUSH LOCAL BINARY LOGS")
+	}
 	s.query(db, "FLUSH LOCAL TABLES")
 	s.must(exec.Command("sync", "--file-system", db.DataDir).Run())
 	s.query(db, fmt.Sprintf(syncs, x.binlog, x.redo))
