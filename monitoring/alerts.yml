@@ -30,7 +30,7 @@ groups:
         # An unknown verdict is normal for a cluster that is stopped, or that never could tell.
         expr: >-
           count_over_time((
-            count by (job) (kingbus_verdict_info{writes="blocked"} or kingbus_verdict_info{writes="unknown", loss="unknown"})
+            count by (job) (kingbus_verdict_info{writes="blocked"} or kingbus_verdict_info{writes="unknown", loss!="possible"})
             > max by (job) (kingbus_cluster_voters) / 2
             or sum by (job) (irate(kingbus_primary_responses_held_seconds_total[1m]))
             > 0.5 * sum by (job) (irate(kingbus_primary_responses_held_total[1m]))

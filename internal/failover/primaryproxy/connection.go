@@ -102,6 +102,9 @@ func (c *connection) relay(s spares, drop func()) (first bool, err error) {
 	go func() {
 		err := s.transfer(c.server, c.client, requests{c})
 		c.left.Store(true)
+		if c.id.Load() == 0 && time.Since(c.since) > doubtTime { // it has waited in vain for the greeting
+			c.lane.gate.counts.failed.Store(true)
+		}
 		if first = c.awaitClose(ended); first {
 			_ = c.server.CloseWrite()
 		}

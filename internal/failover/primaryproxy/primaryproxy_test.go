@@ -245,6 +245,21 @@ func opened(t *testing.T) func(net.Conn, error) net.Conn {
 	}
 }
 
+// TestNoGreeting: a source without file descriptors accepts no connection, but still serves its open ones.
+func TestNoGreeting(t *testing.T) {
+	f := forwarder(noLogin, exempt)
+	f.Target(listen(t).Addr().String())
+	address, _ := serve(t, f)
+	client := opened(t)(net.Dial("tcp", address))
+	wait.For(t, "the connection", func() error { return wait.That(f.Status().Connections == 1, "it is not open") })
+	time.Sleep(doubtTime)
+	_ = client.Close()
+	wait.For(t, "a reason for a probe", func() error {
+		f.counts.served.Store(true)
+		return wait.That(f.Traffic().Doubtful, "there is none")
+	})
+}
+
 // TestNoLoginWhileHeld: no login begins while responses are held. MySQL would count each one as interrupted.
 func TestNoLoginWhileHeld(t *testing.T) {
 	source := listen(t)
