@@ -328,14 +328,28 @@ func judgeUndo(ctx context.Context, conn mysqlctl.Conn, dir string) error {
 	return err
 }
 
+// nextIndex ends the name of a MySQL's new index during a rotation. The server removes the old index before it renames
+// the new one, and a start takes the new one if it finds no other.
+const nextIndex = ".index_crash_safe"
+
+// findIndexes returns the names of the indexes that a server would use in a directory.
+func findIndexes(dir string) ([]string, error) {
+	names, err := scratch.MatchingFiles(dir, "*.index", "*"+nextIndex)
+	return slices.DeleteFunc(names, func(name string) bool {
+		base, next := strings.CutSuffix(name, nextIndex)
+		return next && hasFile(dir, base+".index")
+	}), err
+}
+
 // readLogs finds the binlog and the relay logs by their indexes.
 func (h *handed) readLogs(dir string) error {
 	// These are offsets in a file, whose first event is the format description.
 	const flags, serverVersion, end, relayFlag = 21, 25, 75, 0x40
-	indexes, err := fs.Glob(os.DirFS(dir), "*.index")
+	indexes, err := findIndexes(dir)
 	for _, index := range indexes {
-		base := strings.TrimSuffix(index, ".index")
-		h.logs = append(h.logs, index, base+".state", base+".[0-9][0-9][0-9][0-9][0-9][0-9]*")
+		base := strings.TrimSuffix(index, filepath.Ext(index))
+		h.logs = append(h.logs, base+".index", base+nextIndex, base+".~rec~", base+".state",
+			base+".[0-9][0-9][0-9][0-9][0-9][0-9]*")
 		text, err := os.ReadFile(filepath.Join(dir, index))
 		if err != nil {
 			return err

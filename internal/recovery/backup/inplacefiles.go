@@ -169,7 +169,7 @@ func moveFiles(dir, prefix string, patterns ...string) error {
 // because MariaDB would take that for a database. Their indexes would mislead the reader of a later snapshot.
 func (t *target) leave() (pattern string, _ error) {
 	old, prefix := t.file(cloneDir, cloneOld), t.file("kingbus-old-"+time.Now().UTC().Format("20060102T150405Z")+"-")
-	return prefix + "*", errors.Join(scratch.RemoveFiles(old, "*.index"), moveFiles(old, prefix, "*"), os.Remove(old),
+	return prefix + "*", errors.Join(scratch.RemoveFiles(old, "*.index*"), moveFiles(old, prefix, "*"), os.Remove(old),
 		os.Remove(t.file(cloneDir, cloneData)), os.Remove(t.file(cloneDir)))
 }
 

@@ -56,6 +56,8 @@ func TestInPlace(t *testing.T) {
 				"FLUSH TABLES d.large FOR EXPORT; UNLOCK TABLES")
 			s.awaitCheckpoint(s.source)
 			large := s.snapshot(s.source)
+			s.interruptRotation(large, "cp", "-p")
+			s.interruptRotation(forReplica, "mv")
 			s.query(s.source, "INSERT INTO d.t VALUES (2); INSERT INTO d.gone VALUES (7)")
 			before := s.executed(s.source)
 			s.query(s.source, "DELETE FROM d.t WHERE id = 1")
@@ -77,6 +79,19 @@ func TestInPlace(t *testing.T) {
 			t.Run("foreign", func(t *testing.T) { s.in(t).refusesOtherTransactions() })
 			t.Run("archive", func(t *testing.T) { s.in(t).refusesWithArchive(early) })
 		})
+	}
+}
+
+// interruptRotation makes the clone of a MySQL look like one from the middle of a rotation. The server writes a copy of
+// the index, removes the index, and then renames the copy.
+func (s *site) interruptRotation(clone string, step ...string) {
+	if s.flavour.MariaDB() {
+		return
+	}
+	indexes, err := filepath.Glob(clone + "/*.index")
+	s.must(err)
+	for _, index := range indexes {
+		s.must(exec.Command(step[0], append(step[1:], index, index+"_crash_safe")...).Run())
 	}
 }
 
