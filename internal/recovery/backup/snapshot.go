@@ -50,6 +50,9 @@ var (
 	// Only its log tells what InnoDB has found, before the server commits or rolls back.
 	preparedLine = regexp.MustCompile(`(\d+) transactions in prepared state after recovery`)
 	positionLine = regexp.MustCompile(`Last binlog file '(.*)', position (\d+)`)
+	// From 8.0.30 on, MySQL also tells how many it has committed. "internal" leaves XA transactions out.
+	committedLine = regexp.MustCompile(`recovery finished in InnoDB engine\. ` +
+		`(?:Successfully committed (\d+)[^.]* internal )?`)
 )
 
 // isSnapshot reports whether a copy is of a running server. tool has the notes of a backup tool, which stay when a
@@ -137,7 +140,7 @@ func (c *creation) recoverMySQL(ctx context.Context, h handed) (err error) {
 			return err
 		}
 		st := h.withEarlier(ctx, cfg.DataDir, log.Brief(), c.told)
-		ran, short, doubt := v.result(st, h, preparedIn(s, cfg.DataDir))
+		ran, short, doubt := v.result(st, h, recoveredIn(s.Logged, cfg.DataDir))
 		c.innoDB, c.short, c.logged = h.innoDB, short, log.Brief().Executed
 		if err := c.doubt(doubt); err != nil {
 			return err
@@ -149,8 +152,8 @@ func (c *creation) recoverMySQL(ctx context.Context, h handed) (err error) {
 // comparison compares the last binlog file of a MySQL with the GTIDs that InnoDB has.
 type comparison struct {
 	has gtid.Set
-	// lacking counts the transactions with rows that InnoDB has not committed.
-	lacking int
+	// lacking counts the transactions with rows that InnoDB has not committed, and lackingXA those of XA among them.
+	lacking, lackingXA int
 	// A statement that changes nothing in InnoDB leaves no GTID there. It has run if InnoDB has a later transaction of
 	// the binlog, and its replay could then undo later work. tail has those after which InnoDB has none.
 	ran, tail gtid.Set
@@ -165,6 +168,9 @@ func (v *comparison) add(t logged) {
 		v.tail, v.plain = gtid.Set{}, gtid.Set{}
 	case t.rows && t.twoPhase:
 		v.lacking++
+		if t.XID != "" {
+			v.lackingXA++
+		}
 	default:
 		if !t.twoPhase && v.plain.Equal(v.tail) {
 			v.plain.Add(t.GTID)
@@ -175,13 +181,13 @@ func (v *comparison) add(t logged) {
 
 // result returns further GTIDs that the data have, and whether the binlog has lost its end. With both syncs, each
 // transaction in the binlog is committed, or among the prepared ones.
-func (v *comparison) result(log stream.Status, h handed, prepared int) (ran gtid.Set, short bool, doubt string) {
+func (v *comparison) result(log stream.Status, h handed, r recovered) (ran gtid.Set, short bool, doubt string) {
 	short = isAhead(v.has, log.Executed)
 	switch doubt = h.relaxed; {
 	case short:
 		doubt = rowsAhead
 		v.ran.AddSet(v.tail)
-	case v.lacking > prepared:
+	case v.lacking > r.prepared, !h.innoDB && v.lacking-v.lackingXA > r.committed:
 		doubt = binlogAhead
 	case doubt == "":
 		v.ran.AddSet(v.plain)
@@ -193,15 +199,26 @@ func (v *comparison) result(log stream.Status, h handed, prepared int) (ran gtid
 	return v.ran, short, ""
 }
 
-// preparedIn returns how many transactions of the binlog the recovery can have committed without InnoDB's record.
-func preparedIn(s *scratch.Server, dir string) (n int) {
+// recovered limits how many transactions of the binlog a recovery can have committed without InnoDB's record.
+type recovered struct {
+	// prepared also counts XA transactions, and those that are rolled back because the binlog lacks them. They could
+	// hide a lost one, so committed leaves them out if the server's log allows that.
+	prepared, committed int
+}
+
+// recoveredIn reads the log of a server that has recovered a directory.
+func recoveredIn(logged func(*regexp.Regexp) []string, dir string) (r recovered) {
 	if hasRocksDB(dir) { // it commits without InnoDB
-		return math.MaxInt
+		return recovered{math.MaxInt, math.MaxInt}
 	}
-	if m := s.Logged(preparedLine); m != nil {
-		n, _ = strconv.Atoi(m[1])
+	if m := logged(preparedLine); m != nil {
+		r.prepared, _ = strconv.Atoi(m[1])
 	}
-	return n
+	r.committed = r.prepared
+	if m := logged(committedLine); m != nil {
+		r.committed, _ = strconv.Atoi(m[1]) // the server does not print a zero
+	}
+	return r
 }
 
 // judgeMariaDB compares the binlog of a recovered snapshot with the position of InnoDB's last commit, and with its XA
@@ -257,7 +274,7 @@ func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mys
 		return err
 	case committed.After(end):
 		return c.doubt(rowsAhead)
-	case lacking > max(0, preparedIn(s, c.server.DataDir)-len(found)):
+	case lacking > max(0, recoveredIn(s.Logged, c.server.DataDir).prepared-len(found)):
 		return c.doubt(binlogAhead)
 	case !maps.EqualFunc(steps, prepared, func(scan.Outcome, bool) bool { return true }):
 		return c.doubt("the snapshot's binlog and InnoDB differ in an XA transaction, because MariaDB does not " +

@@ -3,6 +3,7 @@ package backup
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -47,10 +48,47 @@ func TestComparison(t *testing.T) {
 				twoPhase: kind == 'r' || kind == 'a',
 			})
 		}
-		got, _, doubt := v.result(log, tc.h, tc.prepared)
+		r := recovered{prepared: tc.prepared}
+		if !tc.h.innoDB { // a server without a binlog commits nothing
+			r.committed = tc.prepared
+		}
+		got, _, doubt := v.result(log, tc.h, r)
 		got.AddSet(v.has)
 		if !got.Equal(setOf(t, sid+tc.want)) || doubt != tc.doubt {
 			t.Errorf("%s: got %s and the doubt %q, want %s and %q", tc.name, got, doubt, tc.want, tc.doubt)
+		}
+	}
+}
+
+// TestHiddenLoss: InnoDB lacks the GTIDs of the binlog's transactions, and had two prepared ones. Only those that the
+// recovery has committed can stand for ordinary transactions.
+func TestHiddenLoss(t *testing.T) {
+	const (
+		found    = "[InnoDB] 2 transactions in prepared state after recovery\n"
+		finished = "[Server] Crash recovery finished in InnoDB engine. Successfully "
+		mixed    = finished + "committed 1 internal transaction(s). Successfully prepared 1 XA transaction(s). "
+	)
+	for _, tc := range []struct {
+		xids       []string
+		log, doubt string
+	}{
+		{[]string{"", ""}, finished + "committed 2 internal transaction(s). ", ""},
+		{[]string{""}, finished + "committed 1, rolled back 1 internal transaction(s). ", ""},
+		{[]string{"", ""}, finished + "committed 1, rolled back 1 internal transaction(s). ", binlogAhead},
+		{[]string{""}, finished + "rolled back 2 internal transaction(s). ", binlogAhead},
+		{[]string{""}, finished + "committed 1, prepared 1 XA transaction(s). ", binlogAhead},
+		{[]string{"", "x"}, mixed, ""},
+		{[]string{"", ""}, mixed, binlogAhead},
+		{[]string{"", "x", "y"}, mixed, binlogAhead},
+		{[]string{"", ""}, "[Server] XA crash recovery finished.", ""}, // before 8.0.30
+	} {
+		var v comparison
+		for _, xid := range tc.xids {
+			v.add(logged{Transaction: scan.Transaction{XID: xid}, rows: true, twoPhase: true})
+		}
+		inLog := func(pattern *regexp.Regexp) []string { return pattern.FindStringSubmatch(found + tc.log) }
+		if _, _, doubt := v.result(stream.Status{}, handed{}, recoveredIn(inLog, t.TempDir())); doubt != tc.doubt {
+			t.Errorf("%q with %q: got the doubt %q", tc.xids, tc.log, doubt)
 		}
 	}
 }

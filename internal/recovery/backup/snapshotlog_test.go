@@ -23,7 +23,7 @@ func TestShortPreviousGTIDs(t *testing.T) {
 	} {
 		v := comparison{has: setOf(t, sid+has)}
 		log := h.withEarlier(t.Context(), dir, stream.Status{Executed: setOf(t, sid+"1-4")}, v.has)
-		if ran, _, doubt := v.result(log, h, 0); !ran.Equal(setOf(t, sid+want.ran)) || doubt != want.doubt {
+		if ran, _, doubt := v.result(log, h, recovered{}); !ran.Equal(setOf(t, sid+want.ran)) || doubt != want.doubt {
 			t.Errorf("InnoDB has %s: got %v with the doubt %q", has, ran, doubt)
 		}
 	}

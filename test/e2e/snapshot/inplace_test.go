@@ -75,6 +75,7 @@ func TestInPlace(t *testing.T) {
 				t.Run("account", func(t *testing.T) { s.in(t).doubtsAccount() })
 			} else {
 				t.Run("locked database", func(t *testing.T) { s.in(t).passesLockedDatabase() })
+				t.Run("lost commit", func(t *testing.T) { s.in(t).findsLostCommit() })
 			}
 			t.Run("foreign", func(t *testing.T) { s.in(t).refusesOtherTransactions() })
 			t.Run("archive", func(t *testing.T) { s.in(t).refusesWithArchive(early) })
