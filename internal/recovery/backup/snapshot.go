@@ -168,7 +168,7 @@ func (v *comparison) add(t logged) {
 		v.tail, v.plain = gtid.Set{}, gtid.Set{}
 	case t.rows && t.twoPhase:
 		v.lacking++
-		if t.XID != "" {
+		if t.xa {
 			v.lackingXA++
 		}
 	default:

@@ -60,8 +60,8 @@ func TestComparison(t *testing.T) {
 	}
 }
 
-// TestHiddenLoss: InnoDB lacks the GTIDs of the binlog's transactions, and had two prepared ones. Only those that the
-// recovery has committed can stand for ordinary transactions.
+// TestHiddenLoss: InnoDB lacks the GTIDs of the binlog's ordinary (r) and XA transactions (x), and had two prepared
+// ones. Only those that the recovery has committed can stand for ordinary transactions.
 func TestHiddenLoss(t *testing.T) {
 	const (
 		found    = "[InnoDB] 2 transactions in prepared state after recovery\n"
@@ -69,26 +69,25 @@ func TestHiddenLoss(t *testing.T) {
 		mixed    = finished + "committed 1 internal transaction(s). Successfully prepared 1 XA transaction(s). "
 	)
 	for _, tc := range []struct {
-		xids       []string
-		log, doubt string
+		kinds, log, doubt string
 	}{
-		{[]string{"", ""}, finished + "committed 2 internal transaction(s). ", ""},
-		{[]string{""}, finished + "committed 1, rolled back 1 internal transaction(s). ", ""},
-		{[]string{"", ""}, finished + "committed 1, rolled back 1 internal transaction(s). ", binlogAhead},
-		{[]string{""}, finished + "rolled back 2 internal transaction(s). ", binlogAhead},
-		{[]string{""}, finished + "committed 1, prepared 1 XA transaction(s). ", binlogAhead},
-		{[]string{"", "x"}, mixed, ""},
-		{[]string{"", ""}, mixed, binlogAhead},
-		{[]string{"", "x", "y"}, mixed, binlogAhead},
-		{[]string{"", ""}, "[Server] XA crash recovery finished.", ""}, // before 8.0.30
+		{"rr", finished + "committed 2 internal transaction(s). ", ""},
+		{"r", finished + "committed 1, rolled back 1 internal transaction(s). ", ""},
+		{"rr", finished + "committed 1, rolled back 1 internal transaction(s). ", binlogAhead},
+		{"r", finished + "rolled back 2 internal transaction(s). ", binlogAhead},
+		{"r", finished + "committed 1, prepared 1 XA transaction(s). ", binlogAhead},
+		{"rx", mixed, ""},
+		{"rr", mixed, binlogAhead},
+		{"rxx", mixed, binlogAhead},
+		{"rr", "[Server] XA crash recovery finished.", ""}, // before 8.0.30
 	} {
 		var v comparison
-		for _, xid := range tc.xids {
-			v.add(logged{Transaction: scan.Transaction{XID: xid}, rows: true, twoPhase: true})
+		for _, kind := range tc.kinds {
+			v.add(logged{rows: true, twoPhase: true, xa: kind == 'x'})
 		}
 		inLog := func(pattern *regexp.Regexp) []string { return pattern.FindStringSubmatch(found + tc.log) }
 		if _, _, doubt := v.result(stream.Status{}, handed{}, recoveredIn(inLog, t.TempDir())); doubt != tc.doubt {
-			t.Errorf("%q with %q: got the doubt %q", tc.xids, tc.log, doubt)
+			t.Errorf("%q with %q: got the doubt %q", tc.kinds, tc.log, doubt)
 		}
 	}
 }

@@ -61,6 +61,7 @@ type logged struct {
 	body uint64 // the position after its GTID event
 	// twoPhase means that the server has prepared it in InnoDB, unless it changed nothing there.
 	rows, twoPhase bool
+	xa             bool // the changes of an XA transaction, also if it commits in one phase and so has no XID
 	aria           bool // see changesAria
 	imprint        imprint
 }
@@ -107,7 +108,8 @@ func nextLogged(in *scan.Reader) (t logged, _ error) {
 			t.aria = t.aria || changesAria(e.Statement)
 		}
 		t.rows = t.rows || e.Change != ""
-		t.twoPhase = t.twoPhase || e.Header.Type == binlog.TypeXID || e.Header.Type == binlog.TypeXAPrepare
+		t.xa = t.xa || e.Header.Type == binlog.TypeXAPrepare
+		t.twoPhase = t.twoPhase || e.Header.Type == binlog.TypeXID || t.xa
 		t.imprint.add(e)
 	}
 }

@@ -13,16 +13,21 @@ func (s *site) findsLostCommit() {
 	s.query(s.source, "XA START 'a'; INSERT INTO d.lost VALUES (1); XA END 'a'; XA PREPARE 'a'")
 	defer s.query(s.source, "SET GLOBAL innodb_flush_log_at_trx_commit = 1; XA COMMIT 'a'; DROP TABLE d.other")
 
-	committing := s.duringCommit("INSERT INTO d.lost VALUES (2)")
+	committing := []string{
+		s.duringCommit("INSERT INTO d.lost VALUES (2)"),
+		s.duringCommit("XA START 'b'; INSERT INTO d.lost VALUES (3); XA END 'b'; XA COMMIT 'b' ONE PHASE"),
+	}
 	s.query(s.source, "SET GLOBAL innodb_flush_log_at_trx_commit = 2, GLOBAL innodb_flush_log_at_timeout = 10; "+
-		"FLUSH LOCAL ENGINE LOGS; INSERT INTO d.lost VALUES (3)")
+		"FLUSH LOCAL ENGINE LOGS; INSERT INTO d.lost VALUES (4)")
 	lost := s.blockCopy(s.source)
 	s.awaitArchive()
 
-	if rows, doubt := s.rowsAfterRestore(committing); rows != "2,3" || doubt {
-		s.Errorf("during a commit: got the rows %q, and a doubt: %t", rows, doubt)
+	for i, clone := range committing {
+		if rows, doubt := s.rowsAfterRestore(clone); rows != "2,3,4" || doubt {
+			s.Errorf("during commit %d: got the rows %q, and a doubt: %t", i+1, rows, doubt)
+		}
 	}
-	if rows, doubt := s.rowsAfterRestore(lost); (rows != "2,3") != doubt { // InnoDB may just have synced
+	if rows, doubt := s.rowsAfterRestore(lost); (rows != "2,3,4") != doubt { // InnoDB may just have synced
 		s.Errorf("without the sync: got the rows %q, and a doubt: %t", rows, doubt)
 	}
 }
