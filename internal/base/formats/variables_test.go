@@ -31,7 +31,7 @@ func TestVariables(t *testing.T) {
 		},
 		10: {"kingbus_source_syncs"},
 	}
-	const lastReleased = 10
+	const lastReleased = 11
 	for format, names := range released {
 		for _, name := range names {
 			same := func(v formats.Variable) bool { return v.Name == name && v.Since == format && v.IgnoredBy == "" }

@@ -1,7 +1,7 @@
 package formats
 
 // Newest is the newest data format that this kingbus writes.
-const Newest = 11
+const Newest = 12
 
 // The data formats that introduced each feature. A node uses a feature only when its cluster
 // writes that format.
@@ -68,5 +68,6 @@ func Versions() []Version {
 		{9, "nothing. Every node knows the settings that are marked with 9"},
 		{10, "nothing. Every node knows the settings that are marked with 10"},
 		{11, "nothing. Every node knows the settings that are marked with 11"},
+		{12, "nothing. Every node knows the settings that are marked with 12"},
 	}
 }

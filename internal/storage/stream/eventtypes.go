@@ -20,6 +20,7 @@ var eventTypes = []binlog.Types{
 	9:  {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	10: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	11: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
+	12: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 }
 
 // typesOf returns the event types of a cluster format. 0 stands for the newest format that this
