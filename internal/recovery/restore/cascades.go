@@ -124,7 +124,7 @@ func (g Goal) replacedParents(ctx context.Context, backup gtid.Set, keys childre
 		})
 	})
 	for _, x := range found {
-		doubts = append(doubts, Doubt{Kind: "replace", GTIDs: x.gtids, tables: x.tables, Text: fmt.Sprintf(
+		doubts = append(doubts, Doubt{Kind: "replace", GTIDs: x.gtids, Tables: x.tables, Text: fmt.Sprintf(
 			"%s may lack rows or references, because %s has replaced a parent. MySQL 9.7 keeps the children at the "+
 				"source, but a replay or a replica deletes them, or sets them to NULL. Use a later backup of the "+
 				"source, or take them from a restore with --before-gtid %s", x.names(), some(x.gtids), x.gtids[0])})

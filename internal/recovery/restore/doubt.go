@@ -14,8 +14,8 @@ type Doubt struct {
 	Text string `json:"text"`
 	// GTIDs has the first transactions that cause it, if those are known.
 	GTIDs []string `json:"gtids,omitempty"`
-
-	tables []lexer.TableName // all that it concerns; none if it may concern any table
+	// Tables has all that it concerns. It is empty if the doubt may concern any table.
+	Tables []lexer.TableName `json:"tables,omitempty"`
 }
 
 // Doubts is the list of doubts that each kind of restore has.
@@ -41,7 +41,7 @@ func (d Doubts) Texts() (texts []string) {
 // About returns the doubts that may concern a table, or a database if the name has no table.
 func (d Doubts) About(n lexer.TableName) Doubts {
 	return slices.DeleteFunc(slices.Clone(d), func(doubt Doubt) bool {
-		return len(doubt.tables) > 0 && !slices.ContainsFunc(doubt.tables, func(t lexer.TableName) bool {
+		return len(doubt.Tables) > 0 && !slices.ContainsFunc(doubt.Tables, func(t lexer.TableName) bool {
 			if n.Table == "" {
 				t.Table = ""
 			}

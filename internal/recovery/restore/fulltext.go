@@ -98,7 +98,7 @@ func renamed(tables []lexer.TableName, moves []scan.Move) (after []lexer.TableNa
 
 func (f *fulltexts) doubts() (all Doubts) {
 	for _, x := range f.built {
-		all = append(all, Doubt{Kind: "fulltext", GTIDs: x.gtids, tables: x.tables, Text: fmt.Sprintf(
+		all = append(all, Doubt{Kind: "fulltext", GTIDs: x.gtids, Tables: x.tables, Text: fmt.Sprintf(
 			"a FULLTEXT index of %s may find other rows, because %s may have built it, and the binlog lacks the "+
 				"stopwords of that session. If it had its own innodb_ft_enable_stopword or "+
 				"innodb_ft_user_stopword_table, set the same, %s", x.names(), x.gtids[0], RebuildFulltext)})

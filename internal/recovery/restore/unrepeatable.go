@@ -187,7 +187,7 @@ func (l *suspects) doubts() (all Doubts) {
 		if x.count > len(shown) {
 			which = fmt.Sprintf("each of %d statements, beginning in %s,", x.count, strings.Join(shown, ", "))
 		}
-		all = append(all, Doubt{Kind: "statement", GTIDs: x.gtids, tables: x.tables, Text: fmt.Sprintf(
+		all = append(all, Doubt{Kind: "statement", GTIDs: x.gtids, Tables: x.tables, Text: fmt.Sprintf(
 			"%s may have other rows than at the source, because %s %s. Check the rows, or use a later backup",
 			x.names(), which, x.why)})
 	}
