@@ -58,7 +58,7 @@ func chartReleased(t *testing.T, helm string) {
 	for commit, env := range map[string]string{
 		"7d8d7cd1": "OTHER", "6adc258d": "KINGBUS_MYSQL_ADVERTISE", "eb06ca6f": "KINGBUS_MYSQL_ADVERTISE",
 		"37f32b75": "KINGBUS_MYSQL_ADVERTISE", "f938cb41": "KINGBUS_MYSQL_ADVERTISE",
-		"58629754": "KINGBUS_MYSQL_ADVERTISE",
+		"58629754": "KINGBUS_MYSQL_ADVERTISE", "37f49e19": "KINGBUS_MYSQL_ADVERTISE",
 	} {
 		chart := chartWith(t, "testdata/values-"+commit+".yaml")
 		known := contentOf(t, "../cmd/kingbus/testdata/surface/"+commit+".txt")

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
@@ -62,6 +64,14 @@ func TestFormat10(t *testing.T) {
 	t.Parallel()
 	if need.OwnNetwork(t) {
 		openStored(t, 10, "mysql-upgraded", "mariadb-new")
+	}
+}
+
+// TestFormat11 is the same for 37f49e19, with servers whose rows differ, and an archive that ends on purpose.
+func TestFormat11(t *testing.T) {
+	t.Parallel()
+	if need.OwnNetwork(t) {
+		openStored(t, 11, "mysql-upgraded", "mariadb-new", "mysql-left")
 	}
 }
 
@@ -124,6 +134,7 @@ func (d *daemon) checkStored(want []string, released string) {
 		now.addStoredBinlog(d)
 		now.addStoredSettings(d)
 		now.addStoredServers(d)
+		now.addStoredComparisons(d)
 		now.addStoredTokens(d)
 		if state := newestState(d.t, filepath.Dir(d.dir)); state != released {
 			if err := now.addStoredState(state); err != nil {
@@ -284,6 +295,40 @@ func (s surface) addStoredServers(d *daemon) {
 	}
 }
 
+// addStoredComparisons adds the last comparison of each server, and the differences that stand.
+func (s surface) addStoredComparisons(d *daemon) {
+	d.t.Helper()
+	servers, err := api.OpListComparisons.Call(d.t.Context(), d.client().Client)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	for _, c := range servers {
+		if l := c.Last; l != nil {
+			s.add("compared %s with=%s ended=%s equal=%d different=%d unverified=%d full=%s last_full=%s",
+				c.Server, l.With, l.Ended.Format(time.RFC3339Nano), l.Equal, l.Different, l.Unverified,
+				storedBool(l.Full), l.LastFull.Format(time.RFC3339Nano))
+		}
+		for _, x := range c.Differences {
+			var tables []string
+			for _, name := range x.Tables {
+				tables = append(tables, storedString(name))
+			}
+			s.add("difference %s id='%s' uuid='%s' other='%s' with='%s' found='%s' tables=[%s]", c.Server,
+				x.ID, x.UUID, x.Other, x.With, x.Found.Format(time.RFC3339Nano), strings.Join(tables, ", "))
+		}
+	}
+}
+
+// storedBool and storedString spell values as expected.txt does, which is Python's way.
+func storedBool(b bool) string { return map[bool]string{true: "True", false: "False"}[b] }
+
+func storedString(text string) string {
+	if !strings.Contains(text, "'") {
+		return "'" + text + "'"
+	}
+	return strings.ReplaceAll(strconv.QuoteToASCII(text), `\u00`, `\x`)
+}
+
 // addStoredTokens adds the named tokens, and the state of the shared ones.
 func (s surface) addStoredTokens(d *daemon) {
 	d.t.Helper()
@@ -297,12 +342,8 @@ func (s surface) addStoredTokens(d *daemon) {
 	d.readJSON("token list", &list)
 	s.add("token shared %s", list.Shared)
 	for _, t := range list.Tokens {
-		readOnly := "False"
-		if t.ReadOnly {
-			readOnly = "True"
-		}
 		line := fmt.Sprintf("token name=%s read_only=%s created=%s expires=%s",
-			t.Name, readOnly, t.Created, t.Expires)
+			t.Name, storedBool(t.ReadOnly), t.Created, t.Expires)
 		s.add("%s", strings.TrimSuffix(line, " expires="))
 	}
 }
@@ -314,6 +355,7 @@ func (d *daemon) checkStoredTokens(dir string, format int) {
 		8:  {"monitor.token": true, "revoked.token": false, "data/keys/" + keys.TokenFile: false},
 		9:  {"ops.token": true, "data/keys/" + keys.TokenFile: false},
 		10: {"ops.token": true, "data/keys/" + keys.TokenFile: false},
+		11: {"ops.token": true, "data/keys/" + keys.TokenFile: false},
 	}
 	for file, valid := range tokens[format] {
 		token := strings.TrimSpace(string(read(d.t, filepath.Join(dir, file))))
@@ -344,11 +386,15 @@ func (s surface) addStoredState(path string) error {
 	if err != nil {
 		return err
 	}
-	var state struct{ Settings map[string]any }
+	var state struct {
+		Settings map[string]any
+		Final    bool
+	}
 	if err := json.Unmarshal(text, &state); err != nil {
 		return err
 	}
-	spaced := strings.NewReplacer(`":`, `": `, `,"`, `, "`) // as in expected.txt
+	s.add("final %v", state.Final)
+	spaced := strings.NewReplacer(`":`, `": `, `,"`, `, "`, "é", `\u00e9`) // as in expected.txt
 	for key, value := range state.Settings {
 		sorted, err := json.Marshal(value)
 		if err != nil {

@@ -54,7 +54,7 @@ func TestSurface(t *testing.T) {
 		changed[line] = false
 	}
 	for _, release := range []string{
-		"00c2ead", "8913496", "7d8d7cd1", "6adc258d", "eb06ca6f", "37f32b75", "f938cb41", "58629754",
+		"00c2ead", "8913496", "7d8d7cd1", "6adc258d", "eb06ca6f", "37f32b75", "f938cb41", "58629754", "37f49e19",
 	} {
 		lines := surfaceLines(t, release+".txt")
 		if len(lines) < 1000 {

@@ -16,7 +16,7 @@ import (
 
 // TestNewSettings: the status must name each setting with which an earlier release would not start.
 func TestNewSettings(t *testing.T) {
-	for commit, format := range map[string]uint16{"37f32b75": 8, "f938cb41": 9, "58629754": 10} {
+	for commit, format := range map[string]uint16{"37f32b75": 8, "f938cb41": 9, "58629754": 10, "37f49e19": 11} {
 		released := string(read(t, "testdata/surface/"+commit+".txt"))
 		for _, s := range config.Settings() {
 			flag := " --" + s.Key

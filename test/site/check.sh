@@ -4,7 +4,7 @@
 #
 #	test/site/check.sh [distribution|address|mariadb|mysql|interrupted|replica|upgrade-mariadb[-VERSION]|upgrade-mysql[-VERSION]]…
 #
-# The first four are the default. An upgrade starts from 0.6.0, unless it names 0.7.0 or 0.8.0.
+# The first four are the default. An upgrade starts from 0.6.0, unless it names a later release.
 # With KEEP=1, a failed site stays up for site.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -18,7 +18,7 @@ packaging/package.sh deb "$version" "$(go env GOARCH)" "$work/kingbus.deb" >/dev
 
 # build_old RELEASE makes the package of an old release in $old, with its own binary, units and scripts.
 build_old() {
-	local -A commits=([0.6.0]=37f32b75 [0.7.0]=f938cb41 [0.8.0]=58629754)
+	local -A commits=([0.6.0]=37f32b75 [0.7.0]=f938cb41 [0.8.0]=58629754 [0.9.0]=37f49e19)
 	old=$work/$1
 	[ ! -e "$old" ] || return 0
 	mkdir -p "$old/kept"

@@ -7,7 +7,10 @@ upgrade_steps=(set_up_old upgrade adopt crash_source lose_source replace_machine
 nodes=(db1 r1 k3) old_format=8
 if [ -d "$packages/collection" ]; then
 	old_format=9
-	if dpkg --compare-versions "$(dpkg-deb --field "$packages/old.deb" Version)" ge 0.8.0; then old_format=10; fi
+	case $(dpkg-deb --field "$packages/old.deb" Version) in
+	0.8.0*) old_format=10 ;;
+	0.9.0*) old_format=11 ;;
+	esac
 	upgrade_steps=(set_up_with_old_collection adopt refuse_difference upgrade keep_files run_again downgrade use_old
 		upgrade finish refuse_downgrade)
 fi

@@ -39,17 +39,18 @@ var update = flag.Bool("update", false, "write the data directories of the curre
 // again. The others are from one cluster: a voter, a learner whose installation was interrupted,
 // and a node that waits to be added.
 const (
-	goldenFolder  = "testdata/folder-v1"
-	goldenFirst   = "testdata/folder-v2"
-	goldenThird   = "testdata/folder-v3"
-	goldenFourth  = "testdata/folder-v4"
-	goldenFifth   = "testdata/folder-v5"
-	goldenSixth   = "testdata/folder-v6"
-	goldenSeventh = "testdata/folder-v7"
-	goldenEighth  = "testdata/folder-v8"
-	goldenNinth   = "testdata/folder-v9"
-	goldenTenth   = "testdata/folder-v10"
-	goldenGroup   = "testdata/folder-v11" // written by -update
+	goldenFolder   = "testdata/folder-v1"
+	goldenFirst    = "testdata/folder-v2"
+	goldenThird    = "testdata/folder-v3"
+	goldenFourth   = "testdata/folder-v4"
+	goldenFifth    = "testdata/folder-v5"
+	goldenSixth    = "testdata/folder-v6"
+	goldenSeventh  = "testdata/folder-v7"
+	goldenEighth   = "testdata/folder-v8"
+	goldenNinth    = "testdata/folder-v9"
+	goldenTenth    = "testdata/folder-v10"
+	goldenEleventh = "testdata/folder-v11"
+	goldenGroup    = "testdata/folder-v12" // written by -update
 )
 
 // fillGolden creates the content of the golden folders: two files, an aborted transaction, a large
@@ -132,7 +133,8 @@ func TestGoldenGroup(t *testing.T) {
 	bubble.Run(t, "format=8", func(t *testing.T) { testGoldenGroup(t, goldenEighth, 8) })
 	bubble.Run(t, "format=9", func(t *testing.T) { testGoldenGroup(t, goldenNinth, 9) })
 	bubble.Run(t, "format=10", func(t *testing.T) { testGoldenGroup(t, goldenTenth, 10) })
-	bubble.Run(t, "format=11", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 11) })
+	bubble.Run(t, "format=11", func(t *testing.T) { testGoldenGroup(t, goldenEleventh, 11) })
+	bubble.Run(t, "format=12", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 12) })
 }
 
 func testGoldenGroup(t *testing.T, folder string, format uint16) {

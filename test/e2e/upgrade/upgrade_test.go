@@ -31,6 +31,7 @@ var releases = []release{
 	{"0.6.0", "37f32b75", 8},
 	{"0.7.0", "f938cb41", 9},
 	{"0.8.0", "58629754", 10},
+	{"0.9.0", "37f49e19", 11},
 }
 
 // TestUpgrade upgrades clusters of earlier releases, one node after the other, while clients write. After
