@@ -138,27 +138,55 @@ func (p parser) varyingRows(numbered bool) string {
 	return ""
 }
 
-// varyingColumns judges the clauses of ALTER TABLE. A column that becomes AUTO_INCREMENT gets numbers only in place
-// of NULL and 0. The statement does not show whether it was one before, as in a change from INT to BIGINT.
-func (p parser) varyingColumns() (weak string) {
+// varyingColumns judges the clauses of ALTER TABLE. An AUTO_INCREMENT column needs a key. So if MODIFY or CHANGE
+// defines one without a new key, the column had a key before, and its rows have their values.
+func (p parser) varyingColumns() string {
 	if p.imports() {
 		return "takes its rows from a file"
 	}
-	addsKey := p.has("PRIMARY KEY", "UNIQUE", "KEY", "ADD INDEX", "SERIAL")
+	var numbered, keyed []string
 	for p.table(); p.more(); p.Next() {
 		from := p.At
 		p.skipClause()
 		clause := parser{Cursor: lexer.Cursor{Tokens: append(slices.Clone(p.Tokens[from:p.At]), lexer.Token{})}}
 		adds := clause.has("ADD")
-		if clause.hasNumbering() && (adds || addsKey) {
-			return numbersRows
-		}
 		if clause.hasNumbering() {
-			weak = "numbers the rows with NULL or 0, unless its column was AUTO_INCREMENT before"
+			if adds || clause.has("KEY", "UNIQUE", "SERIAL") {
+				return numbersRows
+			}
+			numbered = append(numbered, clause.redefined())
 		}
 		if why := clause.varyingValue(); why != "" && adds {
 			return why
 		}
+		if adds && clause.has("KEY", "UNIQUE", "INDEX") {
+			keyed = append(keyed, clause.listed()...)
+		}
 	}
-	return weak
+	if slices.ContainsFunc(numbered, func(column string) bool { return slices.Contains(keyed, column) }) {
+		return numbersRows
+	}
+	return ""
+}
+
+// redefined returns the name that a clause with MODIFY or CHANGE gives its column, in lower case.
+func (p parser) redefined() string {
+	twoNames := p.skipTo("MODIFY", "CHANGE") == "CHANGE"
+	p.Accept("COLUMN")
+	p.Accept("IF EXISTS")
+	if twoNames {
+		p.Next()
+	}
+	return strings.ToLower(p.Tok().Text)
+}
+
+// listed returns the names in the parentheses of a clause that adds a key, in lower case.
+func (p parser) listed() (names []string) {
+	for inside := false; p.more() && !p.IsWord(0, "REFERENCES"); p.Next() {
+		inside = inside || p.IsOp(0, "(")
+		if inside && isName(p.Tok()) {
+			names = append(names, strings.ToLower(p.Tok().Text))
+		}
+	}
+	return names
 }
