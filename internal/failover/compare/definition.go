@@ -140,6 +140,15 @@ func byTransaction(t *schema.Table) bool { return t.Versioned && !hasHistory(t) 
 
 func isPeriod(c schema.Column) bool { return c.Generated && !c.Virtual && c.DataType == "timestamp" }
 
+// cascades reports whether a foreign key may change the rows of a table. MariaDB hides the rules from an account that
+// has only SELECT.
+func cascades(t *schema.Table) bool {
+	refuses := func(rule string) bool { return rule == "RESTRICT" || rule == "NO ACTION" }
+	return slices.ContainsFunc(t.Parents, func(k schema.ForeignKey) bool {
+		return !refuses(k.OnDelete) || !refuses(k.OnUpdate)
+	})
+}
+
 // maxKeyBytes limits the values of a key. Only a key on the beginning of a long column can have more.
 const maxKeyBytes = 16 << 10
 

@@ -58,15 +58,18 @@ func exact(c schema.Column) string {
 }
 
 // field returns the arguments of CONCAT_WS for a column. No two values give the same text, also beside other fields.
-func field(c schema.Column, versioned bool) string {
+func field(c schema.Column, t *schema.Table) string {
 	name, text := lexer.QuoteName(c.Name), exact(c)
 	switch k := kindOf(c); {
 	case k == opaque, strings.HasSuffix(c.DataType, "text"), strings.HasSuffix(c.DataType, "blob"):
 		text = "SHA2(" + name + ",256)" // CONCAT_WS cannot return more than max_allowed_packet
 	case k == bytes:
 		text = "LENGTH(" + name + ")," + text
-	case versioned && isPeriod(c): // current rows end in 2038, but since MariaDB 11.5 in 2106
+	case t.Versioned && isPeriod(c): // current rows end in 2038, but since MariaDB 11.5 in 2106
 		text = "LEAST(" + name + ",TIMESTAMP'2038-01-19 03:14:07.999999')"
+		if cascades(t) { // the binlog has only the whole second of a change that a foreign key makes
+			text = "LEFT(" + text + ",19)"
+		}
 	}
 	if c.Nullable { // CONCAT_WS leaves a NULL out
 		return "ISNULL(" + name + ")," + text
@@ -98,7 +101,7 @@ func newLayout(n lexer.TableName, d *definitions) *layout {
 	for i, other := range stored(d.tables[replica]) {
 		c := &l.columns[i]
 		c.Nullable = c.Nullable || other.Nullable
-		fields = append(fields, field(*c, t.Versioned))
+		fields = append(fields, field(*c, t))
 		l.cells = append(l.cells, hash(fields[i]))
 	}
 	l.row, l.from = hash(fields...), l.current

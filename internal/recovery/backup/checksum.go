@@ -45,7 +45,15 @@ func listTables(ctx context.Context, c mysqlctl.Conn, query string) (tables []le
 const multiValued = "SELECT DISTINCT table_schema AS db, table_name AS name FROM information_schema.statistics " +
 	"WHERE LOWER(expression) LIKE '% array)%'"
 
-// byColumns begins the checksum of a multiValued table. Backups before version 0.6.0 have its CHECKSUM TABLE.
+// cascadedHistory selects the system-versioned tables of a MariaDB whose rows a foreign key can change. The binlog has
+// only the whole second of such a change, so a replay gives the row versions another fraction.
+const cascadedHistory = "SELECT table_schema AS db, table_name AS name FROM information_schema.tables " +
+	"WHERE table_type = 'SYSTEM VERSIONED' AND (table_schema, table_name) IN (SELECT constraint_schema, table_name " +
+	"FROM information_schema.referential_constraints " +
+	"WHERE update_rule IN ('CASCADE', 'SET NULL') OR delete_rule IN ('CASCADE', 'SET NULL'))"
+
+// byColumns begins the checksum of a multiValued table, and of a cascadedHistory. Backups before version 0.6.0 and
+// 0.10.0 have their CHECKSUM TABLE.
 const byColumns = "columns:"
 
 // checksums reads all rows of a server, and returns a checksum for each table, by its name like `d`.`t`. It does
@@ -57,8 +65,12 @@ func checksums(ctx context.Context, s *scratch.Server, ignore search.Tables, sho
 		if err := checkTables(ctx, c, show); err != nil { // in the zone of the server, as its indexes are
 			return err
 		}
-		if tables, err = listTables(ctx, c, comparedTables); err == nil && !c.MariaDB() {
-			unstable, err = listTables(ctx, c, multiValued)
+		query := multiValued
+		if c.MariaDB() {
+			query = cascadedHistory
+		}
+		if tables, err = listTables(ctx, c, comparedTables); err == nil {
+			unstable, err = listTables(ctx, c, query)
 		}
 		return err
 	})
@@ -131,7 +143,7 @@ func tableChecksum(ctx context.Context, c mysqlctl.Conn, t lexer.TableName, unst
 	if !c.MariaDB() && !unstable {
 		return checksum(ctx, c, checksumTable(t.Quoted()))
 	}
-	sql, partial, err := checksumOfColumns(ctx, c, t)
+	sql, partial, err := checksumOfColumns(ctx, c, t, unstable && c.MariaDB())
 	switch {
 	case err != nil:
 		return "", err
@@ -166,16 +178,27 @@ func checksum(ctx context.Context, c mysqlctl.Conn, sql string) (string, error) 
 
 // checksumOfColumns returns a query for the checksum of a table, and whether it leaves out columns. These are
 // virtual columns, which may be random, and MariaDB's own transaction ids in row versions. MariaDB's CHECKSUM TABLE
-// depends on both.
-func checksumOfColumns(ctx context.Context, c mysqlctl.Conn, t lexer.TableName) (sql string, partial bool, _ error) {
+// depends on both. With history, the query also reads the old row versions, and their times in whole seconds.
+func checksumOfColumns(
+	ctx context.Context, c mysqlctl.Conn, t lexer.TableName, history bool,
+) (sql string, partial bool, _ error) {
 	columns, err := instance.Rows(ctx, c, "SELECT column_name AS name, data_type AS type, extra LIKE '%VIRTUAL%' OR "+
-		"data_type = 'bigint' AND generation_expression IN ('ROW START', 'ROW END') AS unstable "+
+		"data_type = 'bigint' AND generation_expression IN ('ROW START', 'ROW END') AS unstable, "+
+		"generation_expression IN ('ROW START', 'ROW END') AS period "+
 		"FROM information_schema.columns WHERE table_schema = "+instance.Literal(t.Schema)+
 		" AND table_name = "+instance.Literal(t.Table)+" ORDER BY ordinal_position")
+	if history && !slices.ContainsFunc(columns, func(c map[string]string) bool { return c["period"] == "1" }) {
+		for _, hidden := range []string{"row_start", "row_end"} {
+			columns = append(columns, map[string]string{"name": hidden, "period": "1"})
+		}
+	}
 	var values []string
+	from := t.Quoted()
 	for _, column := range columns {
 		value := lexer.QuoteName(column["name"])
 		switch {
+		case history && column["period"] == "1" && column["unstable"] != "1":
+			value, from = "LEFT("+value+", 19)", t.Quoted()+" FOR SYSTEM_TIME ALL"
 		case column["type"] == "float": // its text has only six digits
 			value = "CAST(" + value + " AS DOUBLE)"
 		case column["type"] == "vector" && !c.MariaDB(): // CRC32 refuses it
@@ -186,5 +209,5 @@ func checksumOfColumns(ctx context.Context, c mysqlctl.Conn, t lexer.TableName) 
 		}
 	}
 	row := "CRC32(CONCAT_WS(',', ''" + strings.Join(values, "") + "))"
-	return "SELECT IFNULL(SUM(" + row + "), 0) AS Checksum FROM " + t.Quoted(), len(values) < len(columns), err
+	return "SELECT IFNULL(SUM(" + row + "), 0) AS Checksum FROM " + from, len(values) < len(columns), err
 }

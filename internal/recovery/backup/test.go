@@ -311,7 +311,8 @@ func (t *Tested) judge(got, want map[string]string) {
 			t.Differences = append(t.Differences, Difference{table, "missing in the newest backup"})
 		case outdated(want[table], got[table]):
 			t.NotCompared = append(t.NotCompared, Difference{
-				table, "it has a multi-valued index, so a backup from before version 0.6.0 has no stable checksum",
+				table, "it has a multi-valued index, or row versions that a foreign key changes, so a backup of an " +
+					"older release has no stable checksum",
 			})
 		case got[table] != want[table]:
 			t.Differences = append(t.Differences, Difference{table, "different rows"})

@@ -282,3 +282,17 @@ func changedRoles(t *testing.T, s *site) {
 	})
 	s.compare(t, 0, "db1").want(t, 0, "db1 has the same rows as r1")
 }
+
+// cascadedHistory: a replica's cascade has only the whole second of the source's. Other differences still count.
+func cascadedHistory(t *testing.T, s *site) {
+	if !s.maria {
+		return
+	}
+	s.write(t, "CREATE TABLE d.p (id INT PRIMARY KEY); CREATE TABLE d.c (id INT PRIMARY KEY, p INT, "+
+		"FOREIGN KEY (p) REFERENCES d.p (id) ON DELETE CASCADE ON UPDATE CASCADE) WITH SYSTEM VERSIONING; "+
+		"INSERT INTO d.p VALUES (1), (2); INSERT INTO d.c VALUES (1, 1), (2, 2); "+
+		"DELETE FROM d.p WHERE id = 1; UPDATE d.p SET id = 3")
+	s.compare(t, 0, "r1")
+	s.plant(t, "DELETE FROM d.c")
+	s.compare(t, 4, "r1").want(t, 4, "id=2: differs in row_end")
+}

@@ -46,7 +46,7 @@ func TestCompare(t *testing.T) {
 			}{
 				{"load", underLoad}, {"shapes", shapes}, {"output", output}, {"accounts", accounts},
 				{"doubts", doubts}, {"replace", replaceParent}, {"ahead", replicaAhead}, {"stops", stops},
-				{"roles", changedRoles},
+				{"cascade", cascadedHistory}, {"roles", changedRoles},
 			} {
 				t.Run(c.name, func(t *testing.T) {
 					s.write(t, "DROP DATABASE IF EXISTS d; CREATE DATABASE d")
