@@ -138,7 +138,7 @@ func (r *Restorer) Locate(ctx context.Context, to Moment) (g Goal, err error) {
 	}
 	g.r, g.History, g.skip = r.at(g.place.Position), now.Histories.Of(g.place.Position.File), to.Skip
 	g.plan.Doubt("skip", skipWarnings(g.skip)...)
-	g.plan.Doubt("time", fractionWarnings(now, to.Time, g.place.Time)...)
+	g.plan.Doubt("time", fractionWarnings(now, to, g.place.Time)...)
 	g.plan.doubtEnd(r.Ending)
 	nothing := r.copyWith(gtid.Set{}, Options{Skip: g.skip})
 	if nothing.maria && !g.skip.IsEmpty() {

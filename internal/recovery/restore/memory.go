@@ -20,10 +20,11 @@ import (
 // the next statement, which it might leave out, and which might give the name to another table.
 type memoryReplay struct {
 	Goal
-	conn     mysqlctl.Conn
-	with     Replication
-	show     func(looked)
-	warnings []string
+	conn mysqlctl.Conn
+	with Replication
+	show func(looked)
+	// filtered means that the replay has left out changes of a MEMORY table.
+	filtered bool
 	// always are the tables that each filter has.
 	always []lexer.TableName
 }
@@ -47,11 +48,7 @@ func (m *memoryReplay) finish(ctx context.Context, st looked, failed error) (loo
 		} else { // another worker may have been interrupted in this statement
 			st, failed = m.replay(ctx, end, nil)
 		}
-		warning := "the MEMORY table " + table.Quoted() + " is empty in a backup, so the replay has left out changes " +
-			"of its rows. A statement that copies from it lacks those rows"
-		if !slices.Contains(m.warnings, warning) {
-			m.warnings = append(m.warnings, warning)
-		}
+		m.filtered = true
 		if failed == nil {
 			ignored = nil
 			st, failed = m.replay(ctx, m.place, nil)

@@ -20,22 +20,34 @@ import (
 type lackingTables []lexer.TableName
 
 // memoryCopies warns of the statements after a backup that may copy rows from its MEMORY tables. It reads the
-// binlog only if the server has such tables.
-func (g Goal) memoryCopies(ctx context.Context, c mysqlctl.Conn, backup gtid.Set) (warnings []string, _ error) {
+// binlog only if the server has such tables. indirect has the warnings for a table that a view, a trigger or a routine
+// uses, if the replay has statements that could run that object.
+func (g Goal) memoryCopies(
+	ctx context.Context, c mysqlctl.Conn, backup gtid.Set,
+) (warnings, indirect []string, _ error) {
 	rows, err := instance.Rows(ctx, c, "SELECT table_schema AS db, table_name AS name FROM information_schema.tables "+
 		"WHERE engine = 'MEMORY' AND table_schema NOT IN "+instance.SystemSchemas)
 	if err != nil || len(rows) == 0 {
-		return nil, err
+		return nil, nil, err
 	}
 	var lacking lackingTables
 	for _, row := range rows {
 		lacking = append(lacking, lexer.TableName{Schema: row["db"], Table: row["name"]})
 	}
+	bodies, err := instance.Column(ctx, c, objectBodies)
+	if err != nil {
+		return nil, nil, err
+	}
+	used, runs := lacking.usedIn(bodies...), false
 	warned := map[[2]lexer.TableName]bool{}
 	err = g.eachLacking(ctx, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
 		err := eachEvent(in, func(e *scan.Event) {
 			if e.Statement == nil || e.Statement.Comment {
 				return
+			}
+			defines, changes := indirectUse(e.Statement)
+			if runs = runs || changes; defines {
+				used = append(used, lacking.usedIn(e.Statement.Text)...)
 			}
 			if from, to, copies := lacking.follow(e.Statement); copies && !warned[[2]lexer.TableName{from, to}] {
 				warned[[2]lexer.TableName{from, to}] = true
@@ -46,7 +58,40 @@ func (g Goal) memoryCopies(ctx context.Context, c mysqlctl.Conn, backup gtid.Set
 		})
 		return len(lacking) > 0, err
 	})
-	return warnings, g.r.explain(err)
+	if runs && len(used) > 0 {
+		indirect = append(indirect, "the MEMORY table "+used[0].Quoted()+" is empty in a backup, but a view, a "+
+			"trigger or a routine uses it, and the replay has changes in statement format. Check the tables that "+
+			"get its rows, or use a later backup")
+	}
+	return warnings, indirect, g.r.explain(err)
+}
+
+// objectBodies selects the texts through which a statement can use a table that it does not name.
+const objectBodies = "SELECT view_definition FROM information_schema.views WHERE table_schema NOT IN " +
+	instance.SystemSchemas + " UNION ALL SELECT CONCAT(event_object_table, ' ', action_statement) " +
+	"FROM information_schema.triggers WHERE trigger_schema NOT IN " + instance.SystemSchemas +
+	" UNION ALL SELECT routine_definition FROM information_schema.routines WHERE routine_schema NOT IN " +
+	instance.SystemSchemas
+
+// indirectUse reports whether a statement defines such a text, and whether it may store rows that it reads through one.
+func indirectUse(s *scan.Statement) (defines, changes bool) {
+	e := s.Effect()
+	selects := e.Object == scan.TableObject && strings.Contains(strings.ToUpper(s.Text), "SELECT")
+	return e.Object == scan.OtherObject, e.Kind.ChangesRows() || selects
+}
+
+// usedIn returns the tables whose names are in some texts.
+func (l *lackingTables) usedIn(texts ...string) (used []lexer.TableName) {
+	for _, text := range texts {
+		for _, t := range (lexer.Dialect{}).Tokens(text, len(text)+1) {
+			for _, n := range *l {
+				if strings.EqualFold(n.Table, t.Text) && !slices.Contains(used, n) {
+					used = append(used, n)
+				}
+			}
+		}
+	}
+	return used
 }
 
 // follow takes the next statement, and reports whether it may copy rows from one of the tables into a table that
@@ -66,8 +111,10 @@ func (l *lackingTables) follow(s *scan.Statement) (from, to lexer.TableName, cop
 	target := slices.IndexFunc(e.Tables, isLacking)
 	other := slices.IndexFunc(e.Tables, func(n lexer.TableName) bool { return !isLacking(n) })
 	named := slices.IndexFunc(*l, func(n lexer.TableName) bool { return has(n.Table) })
+	// Without a query or a join, the name is that of a column, or a value.
+	reads := has("SELECT") && !has("VIEW") || e.Kind.ChangesRows() && (has("SELECT", "TABLE") || len(e.Tables) > 1)
 	switch {
-	case named >= 0 && other >= 0 && (e.Kind.ChangesRows() || has("SELECT") && !has("VIEW")):
+	case named >= 0 && other >= 0 && reads:
 		return (*l)[named], e.Tables[other], true
 	case e.Drops: // all later rows are in the binlog
 		*l = slices.DeleteFunc(*l, func(n lexer.TableName) bool {

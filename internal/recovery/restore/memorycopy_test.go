@@ -19,6 +19,8 @@ func TestMemoryCopy(t *testing.T) {
 		"ALTER TABLE m ADD c INT; ALTER TABLE m ENGINE = MEMORY":     "",
 		"UPDATE m SET n = 2; INSERT INTO t VALUES (1)":               "",
 		"CREATE TABLE t LIKE m; ALTER TABLE t ENGINE = InnoDB":       "",
+		"INSERT INTO t (m) VALUES ('m'); UPDATE t SET m = 1":         "",
+		"UPDATE t SET n = (SELECT n FROM m)":                         "t",
 		"CREATE VIEW v AS SELECT * FROM m":                           "",
 		"CREATE TABLE IF NOT EXISTS m (n INT) ENGINE = InnoDB":       "",
 		"TRUNCATE m; ALTER TABLE m ENGINE = InnoDB":                  "",
@@ -33,6 +35,22 @@ func TestMemoryCopy(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s: got %q, want %q", statements, got, want)
+		}
+	}
+}
+
+func TestMemoryTableInObjects(t *testing.T) {
+	lacking := lackingTables{{Schema: "d", Table: "m"}}
+	for text, want := range map[string]bool{
+		"CREATE VIEW v AS SELECT * FROM `d`.`m`":                            true,
+		"CREATE FUNCTION f() RETURNS INT RETURN (SELECT MAX(n) FROM m)":     true,
+		"CREATE TRIGGER g AFTER UPDATE ON m FOR EACH ROW DELETE FROM t":     true,
+		"CREATE TRIGGER g AFTER UPDATE ON t FOR EACH ROW DELETE FROM items": false,
+		"ALTER TABLE m ADD c INT":                                           false,
+	} {
+		defines, _ := indirectUse(&scan.Statement{Schema: "d", Text: text})
+		if got := defines && len(lacking.usedIn(text)) > 0; got != want {
+			t.Errorf("%s: got %v", text, got)
 		}
 	}
 }

@@ -98,7 +98,7 @@ func (r *Restorer) plan(ctx context.Context, s mysqlctl.Server, to Moment) (p Pl
 		}
 		if err == nil && badMoment == nil {
 			err = r.at(place.Position).planFor(ctx, c, st, place, &p, &found)
-			p.Doubt("time", fractionWarnings(began, to.Time, place.Time)...)
+			p.Doubt("time", fractionWarnings(began, to, place.Time)...)
 		}
 		if err != nil || len(found) > 0 {
 			found.add(badMoment)
@@ -195,10 +195,11 @@ func (r *Restorer) planFor(
 	return err
 }
 
-// fractionWarnings warns if the last transaction may be later than the time of the moment.
-func fractionWarnings(st stream.Status, to stream.When, last time.Time) []string {
+// fractionWarnings warns if the last transaction may be later than the time of the moment. An age names no
+// exact moment, because its fraction is only that of the time at which the command has run.
+func fractionWarnings(st stream.Status, to Moment, last time.Time) []string {
 	now := st.Now.Add(time.Duration(st.Source.ClockAhead) * time.Second)
-	if !binlog.IsMariaDB(st.Source.Version) || !to.Before(last.Add(time.Second), now) {
+	if !binlog.IsMariaDB(st.Source.Version) || to.Relative || !to.Time.Before(last.Add(time.Second), now) {
 		return nil
 	}
 	return []string{"MariaDB's binlog has whole seconds, so the server gets ALL transactions of " +

@@ -73,7 +73,7 @@ func (g Goal) Replay(
 		return nil, err
 	}
 	backup := st.Executed.Clone()
-	copies, err := g.memoryCopies(ctx, c, st.Executed)
+	copies, indirect, err := g.memoryCopies(ctx, c, st.Executed)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,9 @@ func (g Goal) Replay(
 	if len(remote.tables) > 0 || errors.Is(err, ErrApply) && st.LacksEngine {
 		st, err = remote.run(ctx, st)
 	}
-	doubts.Add("memory", m.warnings...)
+	if m.filtered {
+		doubts.Add("memory", indirect...)
+	}
 	doubts.Add("remote", remote.doubts...)
 	grown := false
 	if err == nil {

@@ -96,7 +96,7 @@ func TestMemoryTable(t *testing.T) {
 			}
 			c := mysqlctl.Conn{Client: &memoryServer{has: "1-10", table: "d.m", code: "1032", then: then}}
 			warnings, err := g.Replay(t.Context(), c, noReplication, func(_, _ uint64) {})
-			if !strings.Contains(fmt.Sprint(err), want) || err == nil && len(warnings) != 1 {
+			if !strings.Contains(fmt.Sprint(err), want) || err == nil && len(warnings) != 0 {
 				t.Errorf("got %q and %v, want %v", warnings, err, want)
 			}
 		})

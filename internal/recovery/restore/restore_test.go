@@ -700,13 +700,15 @@ func TestMariaDBFraction(t *testing.T) {
 		300 * time.Millisecond: 1, time.Second: 0, 1300 * time.Millisecond: 0,
 	} {
 		st := stream.Status{Now: second.Add(time.Minute + after)}
-		for _, to := range []stream.When{stream.At(second.Add(after)), stream.Ago(time.Minute)} {
+		moment := Moment{Target: stream.Target{Time: stream.At(second.Add(after))}}
+		age := Moment{Target: stream.Target{Time: stream.Ago(time.Minute)}, Relative: true}
+		for to, want := range map[*Moment]int{&moment: want, &age: 0} {
 			st.Source.Version = binlogtest.MariaVersion
-			if got := fractionWarnings(st, to, second); len(got) != want {
+			if got := fractionWarnings(st, *to, second); len(got) != want {
 				t.Errorf("%v after the last transaction: %q", after, got)
 			}
 			st.Source.Version = "8.4.2"
-			if got := fractionWarnings(st, to, second); len(got) != 0 {
+			if got := fractionWarnings(st, *to, second); len(got) != 0 {
 				t.Errorf("MySQL: %q", got)
 			}
 		}

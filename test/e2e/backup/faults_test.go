@@ -112,7 +112,7 @@ func (s *site) refused() string {
 
 func (s *site) findsDifferences() {
 	var got backup.Tested
-	rig.Wants(s.T, s.run(4, &got, "backup", "test"), "`d`.`quiet`", "the MEMORY table `d`.`memory`")
+	rig.Wants(s.T, s.run(4, &got, "backup", "test"), "`d`.`quiet`")
 	want := []backup.Difference{
 		{Table: "`d`.`quiet`", How: "different rows"}, {Table: "`d`.`unlogged`", How: "missing after the restore"},
 	}

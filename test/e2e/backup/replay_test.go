@@ -25,9 +25,18 @@ func TestReplay(t *testing.T) {
 			}
 			write(`CREATE TABLE m (n INT) ENGINE = MEMORY; CREATE TABLE m2 LIKE m;
 				INSERT INTO m VALUES (1); INSERT INTO m2 VALUES (1)`)
+			write(`CREATE TABLE p (id INT PRIMARY KEY); INSERT INTO p VALUES (1), (2);
+				CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE ON UPDATE CASCADE)
+				/*M! WITH SYSTEM VERSIONING */; INSERT INTO c VALUES (1), (2); CREATE TABLE n (id INT PRIMARY KEY)`)
 			first := s.create(s.source)
+			write("DELETE FROM p WHERE id = 1; UPDATE p SET id = 3; ALTER TABLE n MODIFY id BIGINT AUTO_INCREMENT")
 			write(`UPDATE m SET n = 2; INSERT INTO ledger VALUES (1); UPDATE m2 SET n = 2; UPDATE m SET n = 3;
 				DROP TABLE m; CREATE TABLE m (n INT); INSERT INTO m VALUES (4); UPDATE m2 SET n = 3`)
+
+			if o := s.restore(first, "--to", "latest"); len(o.Doubts) > 0 {
+				t.Errorf("the restore has doubts: %v", o.Doubts)
+			}
+			s.must(os.RemoveAll(s.target()))
 
 			s.env = []string{"TZ=" + s.oddZone()}
 			s.restore(first, "--to", "latest", "--dry-run")
