@@ -31,10 +31,16 @@ func (c *session) limited(tables account.TableGrants) dump.Client {
 	}
 	if users := c.server.cfg.Users; users != nil {
 		var seen *account.Table
-		client.Regranted = func() bool {
+		client.Recheck = func() error {
 			before := seen
-			seen = users.Table()
-			return seen != before && !slices.Equal(c.Account().Tables, tables)
+			switch seen = users.Table(); {
+			case seen == before:
+			case c.endIfRevoked():
+				return dump.ErrKilled
+			case !slices.Equal(c.Account().Tables, tables):
+				return dump.ErrRegranted
+			}
+			return nil
 		}
 	}
 	return client

@@ -331,6 +331,9 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	if s.cfg.Unfit != nil {
 		mine.Go(func() { s.watchFitness(ctx) })
 	}
+	if s.cfg.Users != nil {
+		mine.Go(func() { s.watchAccounts(ctx) })
+	}
 	err := s.acceptLoop(ctx, l, &mine)
 	cancel()
 	mine.Wait()

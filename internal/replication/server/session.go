@@ -66,6 +66,10 @@ type session struct {
 		stop    context.CancelCauseFunc // ends the dump
 		waiting context.CancelCauseFunc // ends a statement that waits
 		killed  bool                    // the running statement was killed before it began to wait
+		revoked bool                    // see endIfRevoked
+
+		// changesAccounts lets a command that revokes its own session send its response first.
+		changesAccounts bool
 	}
 }
 
@@ -113,9 +117,16 @@ func (c *session) run(ctx context.Context) {
 	defer stop()
 	for {
 		c.setState("Sleep", "")
+		c.setChangesAccounts(false)
+		if c.endIfRevoked() { // by its last command, or during its login
+			return
+		}
 		cmd, payload, err := c.nextCommand(ctx)
 		if err != nil {
 			c.readFailed(err)
+			return
+		}
+		if c.endIfRevoked() {
 			return
 		}
 		again, err := c.command(ctx, cmd, payload)

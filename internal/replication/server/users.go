@@ -80,6 +80,7 @@ func (c *session) change(
 ) error {
 	ctx, cancel := c.beginChange(ctx)
 	defer cancel()
+	c.setChangesAccounts(true)
 	var names []string
 	err := c.server.cfg.Users.Change(ctx, func(t *account.Table) ([]account.Change, error) {
 		changes, err := decide(t)

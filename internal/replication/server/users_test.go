@@ -16,8 +16,12 @@ import (
 // newUsersRig returns a rig with an administrator, root.
 func newUsersRig(t testing.TB, change ...func(*Config)) *rig {
 	t.Helper()
-	var users *account.Store
-	return newRig(t, append([]func(*Config){func(c *Config) {
+	return newRig(t, append([]func(*Config){withRoot(t)}, change...)...)
+}
+
+// withRoot gives a rig accounts, of which root is the first.
+func withRoot(t testing.TB) func(*Config) {
+	return func(c *Config) {
 		s := c.Stream.(catalogue.Catalogue).Stream
 		v, err := wire.NewVerifier([]byte(testPassword), wire.VerifierForms{})
 		if err != nil {
@@ -37,9 +41,9 @@ func newUsersRig(t testing.TB, change ...func(*Config)) *rig {
 		); err != nil {
 			t.Fatal(err)
 		}
-		users = account.NewStore(s, slog.New(slog.DiscardHandler))
+		users := account.NewStore(s, slog.New(slog.DiscardHandler))
 		c.Accounts, c.Users = users, users
-	}}, change...)...)
+	}
 }
 
 // TestUsersSame: kingbus answers the statements about accounts like a real MySQL 9.7.
@@ -235,6 +239,10 @@ func testUsers(t *testing.T) {
 	if got := say(plain, "SHOW BINARY LOGS"); got != "" {
 		t.Errorf("with the privilege: %s", got)
 	}
+	other := dial(t, r.addr, "plain", "p", wire.TLSRequired)
+	if got := say(root, fmt.Sprintf("KILL %d", other.Greeting().ConnectionID)); got != "" {
+		t.Errorf("KILL by the administrator: %s", got)
+	}
 	// A new account with the same name does not belong to this session.
 	for _, s := range []string{"DROP USER plain", "CREATE USER plain IDENTIFIED BY 'q'",
 		"GRANT ALL ON *.* TO plain"} {
@@ -242,12 +250,7 @@ func testUsers(t *testing.T) {
 			t.Errorf("%s: %s", s, got)
 		}
 	}
-	for _, s := range []string{"SHOW BINARY LOGS", "SET PASSWORD = 'stolen'", "DROP USER root"} {
-		if got := say(plain, s); !strings.Contains(got, "1227") {
-			t.Errorf("%s by a dropped account: %s", s, got)
-		}
-	}
-	if got := say(root, fmt.Sprintf("KILL %d", plain.Greeting().ConnectionID)); got != "" {
-		t.Errorf("KILL by the administrator: %s", got)
+	if _, err := plain.Exec(t.Context(), "SET PASSWORD = 'stolen'"); err == nil {
+		t.Error("the session of a dropped account goes on")
 	}
 }

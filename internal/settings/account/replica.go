@@ -23,5 +23,10 @@ func (s *Store) PutReplica(ctx context.Context, a Account, maria bool) (password
 	a.Host, a.ID, a.RequireTLS = "%", NewID(), true
 	a.Privileges = ReplicationSlave | ReplicationClient
 	identity.On(&a)
-	return password, s.Change(ctx, func(*Table) ([]Change, error) { return []Change{{Account: a}}, nil })
+	return password, s.Change(ctx, func(t *Table) ([]Change, error) {
+		if old, there := t.Get(a.User, a.Host); there {
+			a.ID = old.ID // the server keeps its running dump until it has the new password
+		}
+		return []Change{{Account: a}}, nil
+	})
 }

@@ -35,6 +35,14 @@ func NewStore(settings meta.Keeper, log *slog.Logger, own ...Account) *Store {
 // Table returns the current accounts.
 func (s *Store) Table() *Table { return s.table.Now() }
 
+// Watch calls changed at once, and after each change of the settings, until ctx is done or the node stops.
+func (s *Store) Watch(ctx context.Context, changed func()) {
+	var err error
+	for now := s.settings.Settings(); err == nil; now, err = s.settings.AwaitSettings(ctx, now.Revision) {
+		changed()
+	}
+}
+
 func (s *Store) read(now meta.Settings) *Table {
 	accounts := append([]Account(nil), s.own...)
 	for key, value := range now.Values {

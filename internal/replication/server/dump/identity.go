@@ -33,10 +33,11 @@ type Client struct {
 	Tables []lexer.TableName
 	// Harmless is tablefilter.Config.Harmless.
 	Harmless func() []lexer.TableName
-	// Regranted reports whether the account now has other table grants. It may be nil.
-	Regranted func() bool
-	Memory    *budget.Client
-	Log       *slog.Logger
+	// Recheck returns ErrRegranted if the account now has other table grants, and ErrKilled if it no longer admits
+	// the client. It may be nil.
+	Recheck func() error
+	Memory  *budget.Client
+	Log     *slog.Logger
 
 	// Finish is called when the dump has ended. It limits the time for telling the client why.
 	Finish func()

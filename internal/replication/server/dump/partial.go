@@ -13,7 +13,8 @@ import (
 
 // Errors after which a client with table grants connects again.
 var (
-	errRegranted  = wire.Errorf(wire.ErServerShutdown, "kingbus: the table grants have changed; connect again")
+	// ErrRegranted is for Client.Recheck.
+	ErrRegranted  = wire.Errorf(wire.ErServerShutdown, "kingbus: the table grants have changed; connect again")
 	errFilterFull = wire.Errorf(wire.ErServerShutdown,
 		"kingbus: this node has no memory left to filter a transaction; use another node, or increase --memory-limit")
 	errCaseUnknown = wire.Errorf(wire.ErServerShutdown, "kingbus: %v, and the source's lower_case_table_names is "+

@@ -65,8 +65,10 @@ func (d *Dump) run(ctx context.Context, r catalogue.Reader) error {
 		if refusal := d.readmit(); refusal != nil {
 			return refusal
 		}
-		if d.client.Regranted != nil && d.client.Regranted() { // after Next, so no later event has the old grants
-			return errRegranted
+		if d.client.Recheck != nil { // after Next, so no later event has the old grants
+			if err := d.client.Recheck(); err != nil {
+				return err
+			}
 		}
 		if d.marked != nil && !d.marked() {
 			return errUnmarked
