@@ -75,7 +75,7 @@ func identityOf(c api.UserChange) (account.Identity, error) {
 }
 
 func (s *Server) addUser(ctx context.Context, _ *http.Request, c api.UserChange) (string, error) {
-	a := account.Account{User: c.User, Host: strings.ToLower(c.Host), ID: account.NewID()}
+	a := account.Account{User: c.User, Host: strings.ToLower(c.Host), ID: account.NewID(), RequireTLS: true}
 	if a.Host == "" {
 		a.Host = "%"
 	}

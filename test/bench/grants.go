@@ -46,7 +46,9 @@ func (b *bench) grants(ctx context.Context) (err error) {
 	if err := node.catchUp(ctx, inst); err != nil {
 		return err
 	}
-	user := api.UserChange{User: grantedReader, Password: b.password, Tables: &[]string{"app.*"}}
+	user := api.UserChange{
+		User: grantedReader, Password: b.password, Tables: &[]string{"app.*"}, RequireTLS: new(false),
+	}
 	if err := api.OpCreateUser.Call(ctx, node[0].client(), user); err != nil {
 		return err
 	}

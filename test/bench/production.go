@@ -43,7 +43,7 @@ func (b *bench) startProduction(ctx context.Context) (cluster, error) {
 	if err != nil {
 		return c, err
 	}
-	_, err = first.run(ctx, b.password, "user", "add", account, "--password-file=-",
+	_, err = first.run(ctx, b.password, "user", "add", account, "--password-file=-", "--require-tls=false",
 		"--privileges=replication slave,replication client,select,reload")
 	return c, err
 }

@@ -70,7 +70,7 @@ func (b *bench) reads(ctx context.Context) (err error) {
 	}
 	privileges := []string{"select"}
 	if err := api.OpCreateUser.Call(ctx, node[0].client(), api.UserChange{
-		User: tableReader, Password: b.password, Privileges: &privileges,
+		User: tableReader, Password: b.password, Privileges: &privileges, RequireTLS: new(false),
 	}); err != nil {
 		return err
 	}

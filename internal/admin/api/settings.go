@@ -21,13 +21,13 @@ var (
 	OpListUsers = read[[]User]("GET /api/v1/users", "listUsers", MayLook,
 		"The accounts")
 	OpCreateUser = change[UserChange]("POST /api/v1/users", "createUser", MayChange,
-		"Create an account (CREATE USER)",
+		"Create an account, which by default requires TLS",
 		takes("an account"))
 	OpChangeUser = change[UserChange]("PATCH /api/v1/users/{user}/{host}", "changeUser", MayChange,
 		"Change an account (ALTER USER, GRANT, REVOKE)",
 		takes("an account"))
 	OpDropUser = action("DELETE /api/v1/users/{user}/{host}", "dropUser", MayChange,
-		"Drop an account (DROP USER)")
+		"Drop an account, and end its sessions (DROP USER)")
 	OpCheckGrants = read[GrantsCheck]("GET /api/v1/users/{user}/{host}/check", "checkGrants", MayLook,
 		"Compare the table grants of an account with the tables of the source")
 	OpReadsSQL = exchange[None, ReadsSQL]("POST /api/v1/users/{user}/{host}/reads-sql", "readReadsSQL", MayChange,
@@ -80,7 +80,7 @@ type ReadsSQL struct {
 }
 
 // UserChange is the body of a request that creates or changes an account. Omitted fields stay as
-// they are. A new account needs a password or a hash.
+// they are. A new account needs a password or a hash, and requires TLS unless RequireTLS is false.
 type UserChange struct {
 	User       string    `json:"user,omitempty"` // only for a new account
 	Host       string    `json:"host,omitempty"` // only for a new account; "" means %

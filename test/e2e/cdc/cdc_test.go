@@ -121,6 +121,7 @@ func newCDCRig(t *testing.T, o mysqltest.Options, size int) *cdcRig {
 	add := []string{
 		"user", "add", cdcUser, "--privileges", "replication slave,replication client,select,reload,lock tables",
 		"--password-file", filepath.Join(r.dir, "n1.password"),
+		"--require-tls=false", // for canal and Maxwell; some other clients are also tested without TLS
 	}
 	if o.Flavour == mysqltest.MySQL56 || o.Flavour.MariaDB() { // its clients are also old, or MariaDB's
 		add = append(add, "--native")

@@ -100,7 +100,7 @@ func TestAttack(t *testing.T) {
 	if err := os.WriteFile(passwordFile, []byte(rig.Password), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	leader.Insist("user", "add", "small", "--password-file", passwordFile)
+	leader.Insist("user", "add", "small", "--require-tls=false", "--password-file", passwordFile)
 	leader.Insist("user", "add", "dba", "--super", "--password-file", passwordFile)
 	replica := mysqltest.Start(t, mysqltest.Options{Name: "replica"})
 	c.Follow(ctx, replica, "n2")

@@ -52,7 +52,8 @@ func TestClients(t *testing.T) {
 	rig.Same(t, r.p, r.src, r.rep)
 	pw := filepath.Join(dir, "kingbus.password")
 	for user, how := range map[string]string{rig.OpsUser: "--native=false", rig.LegacyUser: "--native"} {
-		if out, err := r.p.Run("user", "add", user, "--super", how, "--password-file", pw); err != nil {
+		out, err := r.p.Run("user", "add", user, "--super", how, "--require-tls=false", "--password-file", pw)
+		if err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}

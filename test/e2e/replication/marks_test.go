@@ -98,7 +98,7 @@ func startMarks(t *testing.T, flavour mysqltest.Flavour, long bool) *marks {
 	x.work = markedWork{Rand: seed.Rand(t), mariaDB: flavour.MariaDB(), tags: x.Source.Server.HasTags()}
 	leader, secret := x.AwaitLeader(), rig.PasswordFile(t, dir)
 	leader.Insist("user", "add", partialUser, "--tables", markedGrants, "--native="+fmt.Sprint(x.work.mariaDB),
-		"--password-file", secret)
+		"--require-tls=false", "--password-file", secret)
 	leader.Insist("config", "set", markedListed)
 	rig.Execute(t, x.Source, markedSchema)
 	x.awaitNodes()

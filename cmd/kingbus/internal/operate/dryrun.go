@@ -60,8 +60,8 @@ func previewUserDrop(ctx context.Context, c *cli.Client, args []string) (string,
 	accounts, err := api.OpListUsers.Call(ctx, c.Client)
 	for _, a := range accounts {
 		if a.User == user && strings.EqualFold(a.Host, host) {
-			return cli.Printable("account " + user + "@" + host + " would be dropped, with its password and grants"),
-				nil
+			return cli.Printable("account " + user + "@" + host + " would be dropped, with its password and grants. " +
+				"Its sessions would end"), nil
 		}
 	}
 	return "", notListed(err, "user", user+"@"+host)

@@ -73,7 +73,7 @@ type accountFlags struct {
 	readsUser, readsPassword *string
 }
 
-func newAccountFlags(cmd *cobra.Command) accountFlags {
+func newAccountFlags(cmd *cobra.Command, isNew bool) accountFlags {
 	f := cmd.Flags()
 	return accountFlags{
 		privileges: f.StringSlice("privileges", []string{"replication slave", "replication client"},
@@ -83,8 +83,8 @@ func newAccountFlags(cmd *cobra.Command) accountFlags {
 		super: f.Bool("super", false, "all privileges, for an administrator"),
 		native: f.Bool("native", false, "use mysql_native_password, for clients without caching_sha2_password "+
 			"(MySQL before 5.7.23, MariaDB as a replica, old connectors)"),
-		tls:    f.Bool("require-tls", false, "allow logins only over TLS"),
-		locked: f.Bool("locked", false, "allow no logins"),
+		tls:    f.Bool("require-tls", isNew, "allow only sessions with TLS; --require-tls=false also allows others"),
+		locked: f.Bool("locked", false, "allow no sessions"),
 		password: f.String("password-file", "",
 			"file with the password, \"-\" is the standard input; if not given, the command asks for it"),
 		hashFile: f.String("hash-file", "",
@@ -159,6 +159,9 @@ func userSubcommand(p cli.Process, cmd *cobra.Command, did string,
 		if requested.Tables != nil {
 			warnOfGrants(ctx, c, p.Warnings(), user, host)
 		}
+		if requested.User != "" && !cmd.Flags().Changed("require-tls") {
+			done += "\nIts clients must use TLS."
+		}
 		advice := loginAdvice(ctx, c, requested, user, host)
 		p.DoubtIf(advice != "", cli.WorkLeft)
 		return strings.TrimSpace(done + "\n" + advice), nil
@@ -170,18 +173,21 @@ kingbus. The account works on all nodes, and by default may read the whole binlo
 account of your MySQL servers, and applications do not need one.
 
 HOST limits from where the client may connect. It is a pattern like 10.0.% or 10.0.0.0/16.
-Without it, any host may connect.`
+Without it, any host may connect.
+
+The client must use TLS, which every node offers. Otherwise, it gets "Access denied". For a
+client that has no TLS, give --require-tls=false. Its binlog then travels as plain text.`
 
 func userAddCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "add NAME[@HOST]", Short: "Add an account; HOST is a pattern like 10.0.% or 10.0.0.0/16, any if not given",
 		Long: userAddHelp,
 		Example: `  kingbus user add repl
-  kingbus user add repl@10.0.% --require-tls --password-file /root/repl.pw
+  kingbus user add repl@10.0.% --password-file /root/repl.pw
   kingbus user add cdc --tables 'shop.*,app.orders'
   kingbus user add old --native --password-file -   # for MariaDB, and MySQL before 5.7.23`,
 	}
-	f := newAccountFlags(cmd)
+	f := newAccountFlags(cmd, true)
 	add := func(ctx context.Context, c *cli.Client, user, host string) (api.UserChange, error) {
 		change, err := f.change(cmd, p, true)
 		if err != nil {
@@ -197,12 +203,16 @@ func userAlterCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "alter NAME[@HOST]",
 		Short: "Change the given properties of an account; --password-file \"\" asks for a new password",
+		Long: `Change the given properties of an account. --password-file "" asks for a new password.
+
+--locked ends the sessions of the account on all nodes, and --require-tls ends those without
+TLS. A new password ends no session.`,
 		Example: `  kingbus user alter repl --password-file ""
   kingbus user alter repl --password-file new.pw --retain-current-password
   kingbus user alter cdc --tables 'shop.*' --reads-user cdc_reads
   kingbus user alter repl --locked`,
 	}
-	f := newAccountFlags(cmd)
+	f := newAccountFlags(cmd, false)
 	retain := cmd.Flags().Bool("retain-current-password", false, "keep the current password valid beside the new one")
 	discard := cmd.Flags().Bool("discard-old-password", false, "remove the retained password")
 	alter := func(ctx context.Context, c *cli.Client, user, host string) (api.UserChange, error) {
@@ -219,7 +229,7 @@ func userAlterCommand(p cli.Process) *cobra.Command {
 func userDropCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "drop NAME[@HOST]",
-		Short:   "Drop an account; open connections stay",
+		Short:   "Drop an account, and end its sessions on all nodes",
 		Example: "  kingbus user drop repl@10.0.%",
 		Args:    cobra.ExactArgs(1),
 	}
