@@ -1,13 +1,11 @@
 package health
 
 import (
-	"strconv"
-	"strings"
-
 	"kingbus/internal/base/input"
+	"kingbus/internal/health/distrust"
 )
 
-// RowsDiffer is the code for a server at which a comparison has found different rows.
+// RowsDiffer is the code for a server at which a comparison or a backup test has found different rows.
 const RowsDiffer = "rows_differ"
 
 // CompareCommand returns the command that compares the rows of a replica with those of the source.
@@ -19,6 +17,8 @@ type Difference struct {
 	// Other is the UUID of the other server, and With its name. Managed means that it can still be compared.
 	Other, With string
 	Managed     bool
+	// Tested means that a backup test has found the difference, so there is no other server.
+	Tested bool
 	// Tables has names. More means that it lacks some.
 	Tables []string
 	More   bool
@@ -26,19 +26,9 @@ type Difference struct {
 
 // Text describes the difference.
 func (d Difference) Text() string {
-	const shown = 5
-	var names []string
-	for _, name := range d.Tables[:min(shown, len(d.Tables))] {
-		if quoted := strconv.Quote(name); quoted != `"`+name+`"` { // it can have control characters
-			name = quoted
-		}
-		names = append(names, name)
-	}
-	tables := strings.Join(names, ", ")
-	if len(names) == 0 {
-		tables = "some tables"
-	} else if d.More || len(d.Tables) > shown {
-		tables += MoreTables
+	tables := distrust.Scope{Tables: d.Tables, More: d.More}.Names()
+	if d.Tested {
+		return "a backup test has found that its rows differ from those of another backup in " + tables
 	}
 	return "a comparison has found that its rows differ from those of " + d.With + " in " + tables
 }
@@ -48,6 +38,9 @@ func (d Difference) Finding(name string, source, maria bool) Finding {
 	f := Finding{
 		ID: RowsDiffer, Server: name, Detail: d.ID, Acceptable: true,
 		Text: d.Text() + ". Either server can have the only right rows",
+	}
+	if d.Tested {
+		f.Text = d.Text()
 	}
 	accept, replica := "run `"+f.AcceptCommand()+"`", name
 	if source {
@@ -70,7 +63,7 @@ func (d Difference) Finding(name string, source, maria bool) Finding {
 func rowsDiffer(c *Case) (all Findings) {
 	for _, d := range c.Differences {
 		f := d.Finding(c.Name, c.Source == nil, c.MariaDB())
-		if c.Source == nil && c.Recipient != nil && c.Recipient.UUID == d.Other { // that copy ends the difference
+		if c.Source == nil && c.Recipient != nil && !d.Tested && c.Recipient.UUID == d.Other { // that copy ends the difference
 			f.spares = Doubt | Avoid
 		}
 		all = append(all, f)

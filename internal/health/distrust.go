@@ -1,10 +1,10 @@
 package health
 
 import (
-	"regexp"
 	"strings"
 
 	"kingbus/internal/base/input"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -127,9 +127,6 @@ func CrashedWith(tables string) string {
 	return "a crash may have left changes that are in no binlog in its tables without transactions: " + tables
 }
 
-// plainTables matches a list of names that need no quotes.
-var plainTables = regexp.MustCompile(`^\w+\.\w+(, \w+\.\w+)*$`)
-
 // crashedTables begins with the rejoin. Before it, even a sound table differs from the source's, and the server would
 // later apply changes that a copy already has.
 func crashedTables(c *Case) Findings {
@@ -137,11 +134,8 @@ func crashedTables(c *Case) Findings {
 		return nil
 	}
 	f := Finding{ID: CrashedTables, Server: c.Name, Detail: c.NonTransactional, Text: CrashedWith(c.NonTransactional)}
-	named, more := strings.CutSuffix(c.NonTransactional, MoreTables)
-	tables, flags := strings.Split(named, ", "), ""
-	if !more && plainTables.MatchString(named) { // otherwise, all tables are compared
-		flags = " --table " + strings.Join(tables, " --table ")
-	}
+	tables := strings.Split(strings.TrimSuffix(c.NonTransactional, MoreTables), ", ")
+	flags := tableFlags(distrust.CrashedScope(c.NonTransactional))
 	if c.Source == nil {
 		f.Next = "it is the source now, so check these rows with your application. " + c.compareAdvice(flags) +
 			". Then run `" + f.AcceptCommand() + "`"

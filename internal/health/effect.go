@@ -35,6 +35,10 @@ const (
 	Doubt
 	// Avoid: a failover and a copy prefer another server.
 	Avoid
+	// Differs: the server is known to differ from the source, in rows or objects. Suspect: some of its tables may
+	// differ, and only a comparison can tell. A doubt that the source shares has neither effect.
+	Differs
+	Suspect
 	// Unready: the set-up of the server is incomplete, although a failover works.
 	Unready
 	// Warning has no consequence.
@@ -86,7 +90,8 @@ func (f Finding) Line() string {
 		line += " (" + f.Next + ")"
 	}
 	// The Next of these findings has the command.
-	named := slices.Contains([]string{CrashedUnsynced, CrashedRelaxed, PartialReplica, RowsDiffer, RemovedFilter}, f.ID)
+	named := f.Has(Differs|Suspect) ||
+		slices.Contains([]string{CrashedUnsynced, CrashedRelaxed, PartialReplica, RowsDiffer, RemovedFilter}, f.ID)
 	if f.Acceptable && f.Has(BlocksSwitchover|BlocksCopy) && !named {
 		line += ". If that is intended, run `" + f.AcceptCommand() + "`"
 	}

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 )
@@ -69,6 +70,8 @@ type Standing struct {
 	Unverified string
 	// Differences are those that comparisons have found.
 	Differences []Difference
+	// Records are its open ones in the table of package distrust, and SourceRecords are those of the source.
+	Records, SourceRecords []distrust.Record
 	// Suspicion is zero unless a backup has found corrupt data in a copy of the server.
 	Suspicion Suspicion
 	// Untracked is why kingbus would not notice a crash with relaxed syncs, or "".

@@ -206,6 +206,8 @@ func incidentSettings() []Record {
 		{Setting, FilteredKey, Filtered, nil, "the replicas that have had a replication filter"},
 		{Setting, HiddenKey, HiddenErrant, nil, "the MariaDB servers whose GTID state hides errant transactions"},
 		{Setting, DifferencesKey, Differences, nil, "the pairs of servers whose rows have differed in a comparison"},
+		{Setting, DistrustKey, Distrust, nil, "all reasons why servers may have wrong rows, with their intervals"},
+		{Setting, "copying/", Distrust, nil, "the copy that a managed server is getting, by name"},
 		{Setting, "compared/", Differences, nil, "the last comparison of a managed server with the source, by name"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{
@@ -215,6 +217,19 @@ func incidentSettings() []Record {
 		},
 	}
 }
+
+// DistrustKey is the setting with the table of package distrust. The archive has a copy, for backups and restores.
+const DistrustKey = "distrust"
+
+// Distrust is the data format of DistrustKey. Older nodes ignore that key, so it is also written in earlier formats.
+const Distrust = 12
+
+// The prefixes of the keys about a managed server that the table of DistrustKey follows. The server's name comes next.
+const (
+	ServerPrefix     = "server/"
+	UnverifiedPrefix = "unverified/"
+	CrashedPrefix    = "crashed/"
+)
 
 // UnsyncedKey is the setting with the servers that skip syncs. The archive has a copy, for backups.
 const UnsyncedKey = "unsynced"
@@ -406,7 +421,7 @@ func objects() []Record {
 		},
 		{
 			Object, "backups/ID/test", Backups,
-			map[string]uint16{"left_out": 8, "ignored": 8, "cost": 9, "catch_up": 10},
+			map[string]uint16{"left_out": 8, "ignored": 8, "cost": 9, "catch_up": 10, "different": Distrust},
 			"the result of a test of a backup",
 		},
 		{Object, "backups/failed/", 10, nil, "the record of a failed backup"},

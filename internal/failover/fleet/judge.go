@@ -61,6 +61,7 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 	if former, _ := f.Now().Former(l.Name); f.Rejoins() || former.Rewound {
 		c.Left = former.Left
 	}
+	c.Records, c.SourceRecords = f.Now().Wrong.Open(l.login.UUID), f.Now().Wrong.Open(mysqlctl.UUIDOf(now.Source))
 	c.Rebuilds = f.Host.Variables().Rejoin == variable.RejoinRebuild
 	c.OwnSyncs = f.Now().Relaxed(l.state.UUID).Own
 	if f.Suspected != nil {

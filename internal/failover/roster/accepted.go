@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"kingbus/internal/health"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -20,17 +21,26 @@ var ErrNotAccepted = errors.New("no such finding is accepted")
 func (s *Store) Accepted() health.Accepted { return s.Now().Accepted }
 
 // Accept accepts findings. Those of an unverified copy, a crash, a partial replica and different rows end, because
-// the next one is another matter.
+// the next one is another matter. The backups until now keep their doubts.
 func (s *Store) Accept(ctx context.Context, findings health.Findings) error {
 	return s.Update(ctx, func(now *Roster) (Change, error) {
 		all, values := slices.Clone(now.Accepted), Change{}
+		keyed := slices.DeleteFunc(slices.Clone(findings), func(f health.Finding) bool { return now.recordOf(f) != nil })
 		for _, x := range reasons {
-			if err := x.accept(now, findings, values); err != nil {
+			if err := x.accept(now, keyed, values); err != nil {
 				return nil, err
 			}
 		}
 		for _, f := range findings {
+			recorded, err := now.acceptRecord(f, values)
 			switch {
+			case err != nil:
+				return nil, err
+			case recorded != nil && recorded.Reason == distrust.Missing: // the next look would find it again
+				a := health.Acceptance{ID: f.ID, Digest: recorded.Digest, Text: f.Acceptance().Text}
+				all = append(slices.DeleteFunc(all, func(old health.Acceptance) bool { return old == a }), a)
+				values[acceptedKey] = meta.Encode(all)
+			case recorded != nil:
 			case slices.ContainsFunc(reasons, func(x anyReason) bool { return x.accepts(f) }):
 			case f.ID == health.UnverifiedCopy:
 				values[UnverifiedPrefix+f.Server] = nil

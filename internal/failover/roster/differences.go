@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -90,6 +91,11 @@ func (r *Roster) Differing(uuid, source string) (all []health.Difference) {
 			x.With, x.Managed = name, true
 		}
 		all = append(all, x)
+	}
+	for _, x := range r.Wrong.Open(uuid) {
+		if x.Reason == distrust.Tested {
+			all = append(all, health.Difference{ID: x.ID, Tested: true, Tables: x.Tables, More: x.More})
+		}
 	}
 	return all
 }

@@ -13,17 +13,18 @@ import (
 
 // The prefixes of the keys about one managed server. Its name follows. Record describes the values.
 const (
-	ServerPrefix      = "server/"
+	ServerPrefix      = formats.ServerPrefix
 	FencePrefix       = "fence/"
 	FormerPrefix      = "former/"
 	ChannelPrefix     = "channel/"
 	DelayPrefix       = "delay/"
 	StartedPrefix     = "started/"
-	UnverifiedPrefix  = "unverified/"
-	CrashedPrefix     = "crashed/"
+	UnverifiedPrefix  = formats.UnverifiedPrefix
+	CrashedPrefix     = formats.CrashedPrefix
 	InterruptedPrefix = "interrupted/"
 	StoppingPrefix    = "stopping/"
 	comparedPrefix    = "compared/"
+	copyingPrefix     = "copying/"
 )
 
 // The keys about the source. Source describes the values.
@@ -66,6 +67,7 @@ var serverKeys = map[string]func(*Record, []byte){
 	InterruptedPrefix: func(r *Record, v []byte) { r.Interrupted = v != nil },
 	StoppingPrefix:    func(r *Record, v []byte) { lenient(v, &r.Stopping) },
 	comparedPrefix:    func(r *Record, v []byte) { lenient(v, &r.compared) },
+	copyingPrefix:     func(r *Record, v []byte) { lenient(v, &r.Copying) },
 	StartedPrefix: func(r *Record, v []byte) {
 		r.startLacks = new(string)
 		if err := meta.Decode(v, r.startLacks); err != nil {

@@ -6,6 +6,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/storage/history"
 	"kingbus/test/kit/formattest"
 )
@@ -22,6 +23,8 @@ func TestRecords(t *testing.T) {
 	formattest.Check[[]Filtered](t, formats.Setting, formats.FilteredKey)
 	formattest.Check[[]Hidden](t, formats.Setting, formats.HiddenKey)
 	formattest.Check[[]Difference](t, formats.Setting, formats.DifferencesKey)
+	formattest.Check[distrust.Table](t, formats.Setting, formats.DistrustKey)
+	formattest.Check[Copying](t, formats.Setting, copyingPrefix)
 	formattest.Check[Comparison](t, formats.Setting, comparedPrefix)
 	formattest.Check[storedSwitch](t, formats.Setting, SwitchKey)
 	formattest.Check[RewindRecord](t, formats.Setting, rewindPrefix)

@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -27,6 +28,8 @@ type Roster struct {
 	// Rewinds are sorted, with the oldest first.
 	Rewinds []RewindRecord
 	Pause   Pause
+	// Wrong has all reasons why servers may have wrong rows.
+	Wrong distrust.Table
 
 	records    map[string]Record // by the name of the server
 	servers    []mysqlctl.Server
@@ -63,6 +66,8 @@ type Record struct {
 	// operator has accepted that.
 	Crashed  string
 	Examined bool
+	// Copying is zero unless a rebuild has begun.
+	Copying Copying
 
 	server   mysqlctl.Server
 	managed  bool
@@ -82,6 +87,7 @@ func (id switchID) is(s *Switch) bool { return bytes.Equal(id, meta.Encode(s.ID)
 // Read decodes a revision of the settings. Store.Now does that only once for each revision.
 func Read(settings meta.Settings) *Roster {
 	r := &Roster{Settings: settings, records: map[string]Record{}, distrusted: map[string]any{}}
+	r.Wrong = distrust.Read(settings.Values)
 	for _, x := range reasons {
 		x.read(r)
 	}

@@ -55,9 +55,17 @@ func (s *Store) Knows(uuid string) bool { return len(s.Now().WithUUID(uuid)) > 0
 // Switch returns the current or last switch, or nil if there was none.
 func (s *Store) Switch() (*Switch, error) { return s.Now().Switch() }
 
-// Update is meta.Decide for a Roster.
+// Update is meta.Decide for a Roster. If the change begins or ends a reason to distrust a server, Roster.Wrong changes
+// with it.
 func (s *Store) Update(ctx context.Context, decide func(*Roster) (Change, error)) error {
-	return meta.Decide(ctx, s.settings, func(now meta.Settings) (Change, error) { return decide(s.read(now)) })
+	return meta.Decide(ctx, s.settings, func(now meta.Settings) (Change, error) {
+		r := s.read(now)
+		values, err := decide(r)
+		if err != nil {
+			return nil, err
+		}
+		return r.withTable(values), nil
+	})
 }
 
 // PutIf stores a value that kingbus itself has found, if it differs, and if allowed says so. nil removes the key.

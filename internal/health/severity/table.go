@@ -238,6 +238,7 @@ var serverRows = []Row{
 	{"suspected_corruption", Warning, stops, "a backup has found corrupt data in its copy of this server"},
 	{"rows_differ", Warning, stops, "a comparison has found different rows at this server and another one"},
 	{"never_compared", Info, beats, "the rows of this server were not compared since it became a replica"},
+	{"suspect_tables", Warning, stops, "some tables of this server may have wrong rows, and were not compared yet"},
 	{"crashed_tables", Warning, stops, "this server has crashed, and its tables without transactions may differ"},
 	{"crashed_unsynced", Warning, stops, "this server may lack rows, because it restarted while it skipped syncs"},
 	{"crashed_relaxed", Warning, stops, "this server may lack rows, because it crashed with relaxed syncs"},

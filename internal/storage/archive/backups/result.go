@@ -24,6 +24,8 @@ type Result struct {
 	// Tables were compared, and Equal of them had the same checksum.
 	Tables int `json:"tables"`
 	Equal  int `json:"equal"`
+	// Different names the first tables with another checksum. It is missing before data format 12.
+	Different []string `json:"different,omitempty"`
 	// LeftOut counts the further tables that were not compared. Ignored has the operator's patterns for them.
 	LeftOut int    `json:"left_out,omitempty"`
 	Ignored string `json:"ignored,omitempty"`

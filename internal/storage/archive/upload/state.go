@@ -34,6 +34,7 @@ func publicSettings() []string {
 		formats.NeedsKey,
 		formats.StopsKey,
 		formats.DriftsKey,
+		formats.DistrustKey,
 		formats.LoopbackKey,
 	}
 }

@@ -1,0 +1,222 @@
+package distrust
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Table is the value of formats.DistrustKey. Its methods return a changed copy.
+type Table struct {
+	// Records has the oldest one first.
+	Records []Record `json:"records,omitempty"`
+	// Checked has the last evidence that a server had all rows of the source, by its UUID.
+	Checked map[string]time.Time `json:"checked,omitempty"`
+}
+
+// Limits of a table. Beyond the first two, its oldest records are merged.
+const (
+	maxRecords = 300
+	maxBytes   = 256 << 10
+	maxServers = 50
+	maxText    = 400
+)
+
+// Open returns the open records of the server with a UUID.
+func (t Table) Open(uuid string) []Record {
+	return slices.DeleteFunc(slices.Clone(t.Records), func(r Record) bool { return !r.Open() || !r.IsOf(uuid) })
+}
+
+// Add returns the table with a record that was found at a time. Without a Since, its interval begins at the last
+// evidence about its server, or at that time for a reason that kingbus notices at once.
+func (t Table) Add(r Record, now time.Time) Table {
+	r.ID, r.UUID, r.Scope = rand.Text(), strings.ToLower(r.UUID), r.Join(Scope{})
+	r.Text = strings.ToValidUTF8(r.Text[:min(len(r.Text), maxText)], "")
+	if r.Found.IsZero() {
+		r.Found = now.UTC()
+	}
+	switch checked := t.Checked[r.UUID]; {
+	case !r.Since.IsZero(), r.Reason == Restored:
+	case r.Reason.is(sudden):
+		r.Since = r.Found
+	case checked.Before(r.Found):
+		r.Since = checked
+	}
+	t.Records = append(slices.Clip(t.Records), r)
+	return t
+}
+
+// Suspect is Add, unless the server has had a record with the same Origin. The new record takes in an open one of the
+// same reason that no other server shares, so that each migration does not add a finding.
+func (t Table) Suspect(r Record, now time.Time) Table {
+	if slices.ContainsFunc(t.Records, func(old Record) bool { return old.IsOf(r.UUID) && old.Shares(r) }) {
+		return t
+	}
+	for _, old := range t.Open(r.UUID) {
+		shared := slices.ContainsFunc(t.Records, func(x Record) bool { return x.Shares(old) && !x.IsOf(old.UUID) })
+		if old.Reason == r.Reason && r.Reason != Restored && !shared {
+			r.Scope = r.Join(old.Scope)
+			t = t.End(func(x Record) bool { return x.ID == old.ID }, now)
+		}
+	}
+	return t.Add(r, now)
+}
+
+// End returns the table in which the open records that match have ended.
+func (t Table) End(matches func(Record) bool, now time.Time) Table {
+	t.Records = slices.Clone(t.Records)
+	for i, r := range t.Records {
+		if r.Open() && matches(r) {
+			t.Records[i].end(now)
+		}
+	}
+	return t
+}
+
+// end ends a record. A zero time is unknown.
+func (r *Record) end(now time.Time) {
+	r.gone = now.IsZero()
+	if r.Until = now.UTC(); !r.gone && now.Before(r.Found) { // the clocks of the nodes can differ
+		r.Until = r.Found
+	}
+}
+
+// EndTables returns the table in which an open record has ended for some tables. An ended record keeps their interval.
+func (t Table) EndTables(id string, right Scope, now time.Time) Table {
+	i := slices.IndexFunc(t.Records, func(r Record) bool { return r.Open() && r.ID == id })
+	if i < 0 {
+		return t
+	}
+	r := t.Records[i]
+	rest := r.Without(right)
+	switch ended := r.Without(rest); {
+	case ended.Empty():
+	case rest.Empty():
+		return t.End(func(r Record) bool { return r.ID == id }, now)
+	default:
+		t.Records = slices.Clone(t.Records)
+		t.Records[i].Scope, r.Scope = rest, ended
+		r.end(now)
+		t.Records = slices.Insert(t.Records, i, r)
+	}
+	return t
+}
+
+// Prove returns the table with the evidence that the server with a UUID had the source's rows at a time. right says
+// for which records that holds. It counts only for those that were found earlier.
+func (t Table) Prove(uuid string, at time.Time, right func(Record) bool) Table {
+	uuid, t.Records = strings.ToLower(uuid), slices.Clone(t.Records)
+	for i, r := range t.Records {
+		_, known := r.Sound[uuid]
+		if !known && r.Reason.is(unlogged) && !r.IsOf(uuid) && r.Found.Before(at) && right(r) {
+			t.Records[i].Sound = with(r.Sound, uuid, at)
+		}
+	}
+	return t
+}
+
+// Check returns the table with another Checked for the server with a UUID. A zero time removes the evidence.
+func (t Table) Check(uuid string, at time.Time) Table {
+	t.Checked = with(t.Checked, strings.ToLower(uuid), at)
+	return t
+}
+
+// with returns a copy of some times with another one. The oldest one makes room, which can only add doubts.
+func with(times map[string]time.Time, uuid string, at time.Time) map[string]time.Time {
+	out := map[string]time.Time{}
+	maps.Copy(out, times)
+	delete(out, uuid)
+	if at.IsZero() {
+		return out
+	}
+	if len(out) >= maxServers {
+		delete(out, slices.MinFunc(slices.Sorted(maps.Keys(out)), func(a, b string) int { return out[a].Compare(out[b]) }))
+	}
+	out[uuid] = at.UTC()
+	return out
+}
+
+// Inherit returns the table in which a server has the open records of its donor, as suspect tables. wanted selects
+// them. It leaves out those that the server shares already, unless they are from before a time.
+func (t Table) Inherit(uuid, name, donor string, wanted func(Record) bool, now time.Time) Table {
+	for _, r := range t.Open(donor) {
+		shared := func(own Record) bool { return own.Shares(r) && !own.Found.Before(now) }
+		if r.Pending || r.Reason.is(verified) || !wanted(r) || slices.ContainsFunc(t.Open(uuid), shared) {
+			continue
+		}
+		heir := Record{Reason: Copied, UUID: uuid, Server: name, Origin: r.origin(), Scope: r.Scope, Text: r.Why()}
+		if r.Reason == Copied {
+			heir.Text = r.Text
+		}
+		if heir.Empty() { // no comparison of single tables could end it
+			heir.Scope = AllTables
+		}
+		t = t.Add(heir, now)
+	}
+	return t
+}
+
+// Expire returns the table without the records that ended before the oldest data which can be restored. The record of
+// a restore stays, because the mark at its server would bring it back.
+func (t Table) Expire(oldest time.Time) Table {
+	t.Records = slices.DeleteFunc(slices.Clone(t.Records), func(r Record) bool {
+		return !r.Until.IsZero() && r.Until.Before(oldest) && r.Reason != Restored
+	})
+	return t
+}
+
+// Encode returns the value of the setting, or nil for an empty table. now is the time of the changes that Read has
+// found in the keys of the reasons.
+func (t Table) Encode(now time.Time) json.RawMessage {
+	t = t.Stamp(now)
+	for {
+		if len(t.Records)+len(t.Checked) == 0 {
+			return nil
+		}
+		value, _ := json.Marshal(t) // it has only strings and times
+		if len(t.Records) <= maxRecords && len(value) <= maxBytes || !t.shrink() {
+			return value
+		}
+	}
+}
+
+// shrink makes a table smaller, and reports whether it could. It never removes a doubt: the two oldest ended records
+// become one about all servers, or else a record gives up the names of its tables. The open records are bounded by
+// the keys of their reasons and by the managed servers.
+func (t *Table) shrink() bool {
+	ended := func(r Record) bool { return !r.Open() }
+	first := slices.IndexFunc(t.Records, ended)
+	if second := slices.IndexFunc(t.Records[first+1:], ended); second >= 0 {
+		a, b := t.Records[first], t.Records[first+1+second]
+		until := slices.MaxFunc([]time.Time{a.Until, b.Until}, time.Time.Compare)
+		t.Records[first] = Record{
+			ID: a.ID, Reason: Merged, Scope: AllTables, Found: until, Until: until,
+			Since: slices.MinFunc([]time.Time{a.Since, b.Since}, time.Time.Compare),
+		}
+		t.Records = slices.Delete(t.Records, first+1+second, first+2+second)
+		return true
+	}
+	i := slices.IndexFunc(t.Records, func(r Record) bool { return len(r.Tables) > 0 && !r.Reason.HasKey() })
+	if i >= 0 {
+		t.Records[i].Scope = AllTables
+	}
+	return i >= 0
+}
+
+// Stamp returns the table in which the changes that Read has found in the keys of the reasons have a time.
+func (t Table) Stamp(now time.Time) Table {
+	t.Records = slices.DeleteFunc(slices.Clone(t.Records), func(r Record) bool { return r.Pending && !r.Open() })
+	for i := range t.Records {
+		r := &t.Records[i]
+		if r.Found.IsZero() {
+			r.Found = now.UTC()
+		}
+		if r.gone {
+			r.end(now)
+		}
+	}
+	return t
+}
