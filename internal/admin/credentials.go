@@ -24,7 +24,7 @@ type Credentials interface {
 	// Uses reports whether the nodes log in as a user for the link, a managed server or shared reads.
 	Uses(user string) bool
 	// ReadsSQL asks the source, and returns the statements that create the login of an account there.
-	ReadsSQL(ctx context.Context, a account.Account) ([]string, error)
+	ReadsSQL(ctx context.Context, a account.Account) (api.ReadsSQL, error)
 	// Unmatched asks the source, and returns the grants that match no table there.
 	Unmatched(ctx context.Context, grants account.TableGrants) (account.TableGrants, error)
 	// Rotating returns the users whose rotation has begun and not ended, as far as this node knows.
@@ -32,6 +32,9 @@ type Credentials interface {
 	// AdvanceRotation stores a stage of a rotation, all or nothing.
 	AdvanceRotation(ctx context.Context, q password.RotationStage) error
 }
+
+// ErrLoggedPassword is returned by Credentials if each statement for an account would show its password.
+var ErrLoggedPassword = errors.New("the source cannot get this MySQL user")
 
 // ErrLogin is returned by Credentials for a new login that does not work.
 var ErrLogin = errors.New("the new login does not work, so the old one stays")

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -73,7 +74,11 @@ func (s *Server) readsSQL(ctx context.Context, r *http.Request, _ api.None) (out
 		return out, "", NewError(api.CodeConflict, "the account "+a.Name()+" has no MySQL user of its own",
 			"run `kingbus user alter "+input.Shell(user+"@"+host)+" --reads-user USER`")
 	}
-	if out.Statements, err = s.cfg.Logins.ReadsSQL(ctx, a); err != nil {
+	out, err = s.cfg.Logins.ReadsSQL(ctx, a)
+	if errors.Is(err, ErrLoggedPassword) {
+		return out, "", NewError(api.CodeConflict, err.Error(), "change that at the source, and try again")
+	}
+	if err != nil {
 		return out, "", NewError(api.CodeConflict, "the statements depend on the settings of the source: "+err.Error(),
 			"try again when the source responds")
 	}

@@ -77,6 +77,8 @@ type GrantsCheck struct {
 // ReadsSQL has statements for the source.
 type ReadsSQL struct {
 	Statements []string `json:"statements"`
+	// Unlogged means that they stay out of the binlog, so each replica needs them, too.
+	Unlogged bool `json:"unlogged,omitempty"`
 }
 
 // UserChange is the body of a request that creates or changes an account. Omitted fields stay as

@@ -164,7 +164,10 @@ func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
 		if err != nil {
 			return err
 		}
-		statements := a.statements(name, p.source().tls && s.tls && !p.opts.Plaintext)
+		statements, err := a.statements(s, name, p.source().tls && s.tls && !p.opts.Plaintext)
+		if err != nil {
+			return err
+		}
 		onlyCompares := a.User == p.opts.Backup.User && a.global == instance.CompareGrants
 		p.needsAccounts = p.needsAccounts || len(statements) > 0 && !onlyCompares
 		s.accounts = append(s.accounts, statements...)
@@ -211,9 +214,13 @@ func (p *Plan) mayReset(s *server, a account) bool {
 
 // resetPassword adds the statements that give an account its password. It returns the name that gets the privileges.
 func (p *Plan) resetPassword(ctx context.Context, s *server, a account) (string, error) {
+	identified, err := s.identified(a.Login)
+	if err != nil {
+		return "", err
+	}
 	names, err := p.namesAt(ctx, s, a.User)
 	for _, name := range names {
-		s.accounts = append(s.accounts, "ALTER USER IF EXISTS "+name+" IDENTIFIED BY "+instance.Literal(a.Password))
+		s.accounts = append(s.accounts, "ALTER USER IF EXISTS "+name+" "+identified)
 	}
 	p.warn("%s gets the password of %s at %s. Clients with the former one can no longer log in", a.User, a.where,
 		s.Name)
@@ -246,13 +253,17 @@ func (p *Plan) foreignAccount(ctx context.Context, s *server, a account) error {
 		"account, run `%s` on %s instead", s.Name, a.User, a.where, reset, strings.Join(statements, "; "), where)
 }
 
-// statements returns those that give an account its privileges. They always begin with its
+// statements returns those that give an account its privileges at a server. They always begin with its
 // creation, because a GRANT would stop a replica that lacks the account.
-func (a account) statements(name string, tls bool) []string {
+func (a account) statements(s *server, name string, tls bool) ([]string, error) {
 	if a.global == "" && a.table == "" {
-		return nil
+		return nil, nil
 	}
-	create := "CREATE USER IF NOT EXISTS " + name + " IDENTIFIED BY " + instance.Literal(a.Password)
+	identified, err := s.identified(a.Login)
+	if err != nil {
+		return nil, err
+	}
+	create := "CREATE USER IF NOT EXISTS " + name + " " + identified
 	if tls {
 		create += " REQUIRE SSL"
 	}
@@ -263,7 +274,7 @@ func (a account) statements(name string, tls bool) []string {
 	for table := range strings.FieldsSeq(a.table) {
 		statements = append(statements, "GRANT SELECT ON "+table+" TO "+name)
 	}
-	return statements
+	return statements, nil
 }
 
 // as returns the server with another login.
@@ -292,12 +303,16 @@ func (p *Plan) planAccounts() {
 		logged = logged && p.accountsOf(s, src.events)[0] == p.accountsOf(src, src.events)[0]
 		// A MariaDB keeps semi-sync until it is managed. Its applier would wait with a lock on all accounts.
 		logged = logged && (!s.MariaDB() || !p.commitsWait(s) || s.Channel == nil)
-		if len(s.accounts) > 0 && (!p.followsOnly(s) || waits && s.Service() == "") {
+		if len(s.accounts) > 0 && (!p.followsOnly(s) || (waits || src.unlogged) && s.Service() == "") {
 			p.addSQL(s, what, s.Unlogged(s.accounts...)...)
 		}
 	}
 	switch {
 	case len(src.accounts) == 0:
+	case src.unlogged:
+		p.warn("%s refuses password hashes, so the accounts of kingbus stay out of its binlog, and do not replicate: "+
+			"name each replica", src.Name)
+		p.addSQL(src, what, src.Unlogged(src.accounts...)...)
 	case p.followsOnly(src) && waits:
 		p.warn("commits may wait at %s, so the accounts of kingbus do not replicate: name each replica", src.Name)
 		p.addSQL(src, what, src.Unlogged(src.accounts...)...)

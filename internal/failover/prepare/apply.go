@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/passwordsql"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -45,10 +46,11 @@ func (p *Plan) Reveal() {
 	}
 }
 
-// hide replaces the passwords in a statement.
+// hide replaces the passwords and their hashes in a statement.
 func (p *Plan) hide(statement string) string {
 	for _, l := range []Login{p.opts.Account, p.opts.Reads, p.opts.Backup} {
 		statement = strings.ReplaceAll(statement, " BY "+instance.Literal(l.Password), " BY '<password>'")
+		statement = strings.ReplaceAll(statement, passwordsql.Hash(l.Password), "<hash>")
 	}
 	return statement
 }

@@ -1,6 +1,7 @@
 package prepare
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/passwordsql"
 )
 
 // This file gives an account two passwords. MySQL has RETAIN CURRENT PASSWORD for that. MariaDB tries several
@@ -99,13 +101,23 @@ func (m method) via() string {
 }
 
 // adding returns the statement that adds a password. It would remove the older one of two.
-func (all identities) adding(maria bool, password string) string {
-	return all.alter(func(m method) string {
-		if maria {
-			return m.via() + " OR " + m.Plugin + " USING PASSWORD(" + instance.Literal(password) + ")"
+// rotation.around keeps it out of the binlog of each server that allows this.
+func (all identities) adding(s *server, password string) (string, error) {
+	var refusal error
+	statement := all.alter(func(m method) string {
+		var clause passwordsql.Clause
+		var err error
+		if s.MariaDB() {
+			clause, err = s.passwords.Using(m.Plugin, password)
+			clause.SQL = m.via() + " OR " + clause.SQL
+		} else {
+			clause, err = s.passwords.Identified(password)
+			clause.SQL += " RETAIN CURRENT PASSWORD"
 		}
-		return "IDENTIFIED BY " + instance.Literal(password) + " RETAIN CURRENT PASSWORD"
+		refusal = cmp.Or(refusal, err)
+		return clause.SQL
 	})
+	return statement, refusal
 }
 
 // discarding returns the statement that keeps only the newest password.
@@ -114,14 +126,4 @@ func (all identities) discarding(maria bool) string {
 		return all.alter(method.via)
 	}
 	return all.alter(func(method) string { return "DISCARD OLD PASSWORD" })
-}
-
-// refusesHashes reports whether a MariaDB takes passwords only as plain text.
-func refusesHashes(ctx context.Context, c mysqlctl.Conn) (bool, error) {
-	if !c.MariaDB() {
-		return false, nil
-	}
-	row, err := instance.Row(ctx, c, "SELECT 1 FROM information_schema.plugins WHERE plugin_status = 'ACTIVE' AND "+
-		"plugin_type = 'PASSWORD VALIDATION' AND @@GLOBAL.strict_password_validation")
-	return row != nil, err
 }

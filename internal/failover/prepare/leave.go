@@ -330,10 +330,10 @@ func (l *leaving) awaitIndependent(ctx context.Context, op Operator) error {
 }
 
 // atSource returns account statements for the source. They reach the replicas, unless they would be errant
-// transactions.
+// transactions, or would show a password.
 func (l *leaving) atSource(statements ...string) []string {
 	src := l.source()
-	if src.Channel != nil || l.commitsWait(src) {
+	if src.Channel != nil || l.commitsWait(src) || src.unlogged {
 		return src.Unlogged(statements...)
 	}
 	return src.Writing(statements...)

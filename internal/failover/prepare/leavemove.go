@@ -122,13 +122,21 @@ func (l *leaving) planReplicationAccount(ctx context.Context) error {
 	if src.Has("default_password_lifetime") {
 		a.expiry = neverExpires
 	}
+	statements, err := a.statements(src, anywhere, src.tls)
+	if err != nil {
+		return err
+	}
+	if src.unlogged {
+		l.warn("%s refuses password hashes, so %s stays out of its binlog. Before a replica replaces it, create that "+
+			"account there", src.Name, a.User)
+	}
 	if l.Save != nil {
 		l.add(Step{
 			What: "write a new password for " + a.User + " into " + l.PasswordFile,
 			run:  func(context.Context, Operator) error { return l.Save() },
 		})
 	}
-	l.addSQL(src, "create the account of the replicas", l.atSource(a.statements(anywhere, src.tls)...)...)
+	l.addSQL(src, "create the account of the replicas", l.atSource(statements...)...)
 	return nil
 }
 

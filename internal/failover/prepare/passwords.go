@@ -22,6 +22,21 @@ const (
 // neverExpires is needed because all commits hang when no node can log in.
 const neverExpires = " PASSWORD EXPIRE NEVER"
 
+// identified returns the clause that gives an account its password at a server, and sets s.unlogged if it needs that.
+func (s *server) identified(l Login) (string, error) {
+	clause, err := s.passwords.Identified(l.Password)
+	if err != nil {
+		return "", fmt.Errorf("%s cannot get the account %s: %w", s.Name, l.User, err)
+	}
+	if s.unlogged = s.unlogged || clause.Unlogged; !clause.Unlogged || s.Grants.Everywhere("SUPER") {
+		return clause.SQL, nil
+	}
+	if s.Release().AtLeast(10, 5, 2) { // the privileges for sql_log_bin
+		return clause.SQL, s.needs("BINLOG ADMIN")
+	}
+	return clause.SQL, s.needs("SUPER")
+}
+
 // unmetRules returns the rules of a server's password policy that a password breaks. Dictionaries are not
 // visible.
 func unmetRules(variables map[string]string, password string) (unmet []string) {

@@ -78,7 +78,8 @@ func TestPlan(t *testing.T) {
 		},
 		"commits wait, so an account must not be logged": {func(p *Plan) {
 			p.source().clients = 0
-			p.source().accounts = account{Login: p.opts.Account, global: "RELOAD"}.statements("'kingbus'", true)
+			a := account{Login: p.opts.Account, global: "RELOAD"}
+			p.source().accounts, _ = a.statements(p.source(), "'kingbus'", true)
 		}, []string{"sql_log_bin = 0", "CREATE USER", "<password>"}, "s secret"},
 		"a temporary key must not be pinned": {func(p *Plan) {
 			p.opts.Pinned, p.view = true, View{}

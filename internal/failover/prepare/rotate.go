@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/passwordsql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/password"
 )
@@ -69,7 +70,7 @@ func NewRotation(ctx context.Context, o RotateOptions) (*Plan, error) {
 		return nil, err
 	}
 	for _, s := range p.servers {
-		if err := p.checkRotatable(ctx, s); err != nil {
+		if err := p.checkRotatable(s); err != nil {
 			return nil, err
 		}
 	}
@@ -116,7 +117,7 @@ func (o RotateOptions) users(all password.Passwords) []string {
 // sql_log_bin, and Galera ignores it.
 func (p *Plan) replicatesAccounts() bool { return p.source().Service() != "" || p.source().Grouped() }
 
-func (p *Plan) checkRotatable(ctx context.Context, s *server) error {
+func (p *Plan) checkRotatable(s *server) error {
 	if !hasDualPasswords(s.State) {
 		return fmt.Errorf("%s has the version %s, whose accounts have only one password: see docs/passwords.md",
 			s.Name, s.Version)
@@ -132,14 +133,10 @@ func (p *Plan) checkRotatable(ctx context.Context, s *server) error {
 	if err := s.needs(privileges); err != nil {
 		return err
 	}
-	return p.on(ctx, s, func(c mysqlctl.Conn) error {
-		strict, err := refusesHashes(ctx, c)
-		if strict {
-			err = errors.New("it would refuse the hash of the old password: run SET GLOBAL " +
-				"strict_password_validation = OFF there, and turn it on again after the rotation")
-		}
-		return err
-	})
+	if s.passwords.RefusesHashes {
+		return fmt.Errorf("%s would refuse the hash of the old password: %s", s.Name, passwordsql.AllowHashes)
+	}
+	return nil
 }
 
 // check looks at the account on each server, and returns the first obstacle.
@@ -206,7 +203,8 @@ func (r *rotation) checkAt(ctx context.Context, c mysqlctl.Conn, s *server) (err
 		}
 		return r.thirdPassword()
 	}
-	return nil
+	_, err = r.found[s].adding(s, r.login.Password)
+	return err
 }
 
 const chooseAdvice = "Choose one with --account and --new-password-file"
@@ -280,7 +278,8 @@ func (r *rotation) planEnd() {
 
 // planAlter adds the step that adds the new password at a server, or discards the old one.
 func (r *rotation) planAlter(s *server, what string, discard bool) {
-	shown := r.found[s].hidden().adding(s.MariaDB(), "<password>")
+	shown, _ := r.found[s].hidden().adding(s, "<password>") // checkAt has returned the error
+	shown = strings.ReplaceAll(shown, passwordsql.Hash("<password>"), "<new hash>")
 	if discard {
 		shown = r.found[s].hidden().discarding(s.MariaDB())
 	}
@@ -319,7 +318,11 @@ func (r *rotation) alter(ctx context.Context, c mysqlctl.Conn, s *server, discar
 	case ids.dual():
 		return fmt.Errorf("it refuses the new password from this machine. If this is a node: %w", r.thirdPassword())
 	}
-	return r.change(ctx, c, s, ids.adding(s.MariaDB(), r.login.Password))
+	adding, err := ids.adding(s, r.login.Password)
+	if err != nil {
+		return Final(err)
+	}
+	return r.change(ctx, c, s, adding)
 }
 
 // closeAgain is instance.RefuseWrites, unless a failover has just made the server writable.

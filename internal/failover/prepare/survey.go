@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/passwordsql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/semisync"
 )
@@ -142,8 +143,12 @@ type server struct {
 	otherLink bool
 	// managed means that the cluster manages it.
 	managed bool
-	// accounts has the statements that the accounts of kingbus still need.
+	// accounts has the statements that the accounts of kingbus still need. unlogged means that they have a password
+	// which the server would log.
 	accounts []string
+	unlogged bool
+	// passwords says how it takes passwords.
+	passwords passwordsql.Server
 	// assigned are the variables that were set with SQL. unloaded are plugins that only mysql.plugin has.
 	assigned, unloaded []string
 	// unlisted are the rows that mysql.plugin has lost: see lookAtUnlisted.
@@ -259,8 +264,11 @@ func (p *Plan) followsOnly(s *server) bool {
 	return p.opts.FollowOnly || s.Service() != "" || !s.Manageable() || s.Grouped()
 }
 
-// lookAtStatus sets s.tls and s.clients.
-func (s *server) lookAtStatus(ctx context.Context, c mysqlctl.Conn) error {
+// lookAtStatus sets s.passwords, s.tls and s.clients.
+func (s *server) lookAtStatus(ctx context.Context, c mysqlctl.Conn) (err error) {
+	if s.passwords, err = passwordsql.Read(ctx, c, s.State); err != nil {
+		return err
+	}
 	rows, err := instance.Rows(
 		ctx,
 		c,

@@ -3,10 +3,15 @@ package credentials
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
+	"kingbus/internal/admin"
+	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/passwordsql"
 	"kingbus/internal/node/inspection"
 	"kingbus/internal/replication/readproxy"
 	"kingbus/internal/settings/account"
@@ -19,17 +24,32 @@ func (c *Keeper) Uses(user string) bool {
 }
 
 // ReadsSQL implements admin.Credentials.
-func (c *Keeper) ReadsSQL(ctx context.Context, a account.Account) (statements []string, err error) {
+func (c *Keeper) ReadsSQL(ctx context.Context, a account.Account) (out api.ReadsSQL, err error) {
 	f := c.Following.Load()
 	if f.Source.Addr() == "" {
-		return nil, errors.New("no source is configured")
+		return out, errors.New("no source is configured")
 	}
 	err = c.Logins.OnSource(ctx, f, func(conn mysqlctl.Conn) error {
 		traits, err := readproxy.ReadTraits(ctx, conn)
-		statements = traits.LoginSQL(a)
-		return err
+		if err != nil {
+			return err
+		}
+		variables, err := instance.Show(ctx, conn, "SHOW GLOBAL VARIABLES")
+		if err != nil {
+			return err
+		}
+		source, err := passwordsql.Read(ctx, conn, instance.State{Version: traits.Version, Variables: variables})
+		if err != nil {
+			return err
+		}
+		clause, err := source.Identified(a.ReadsLogin.Password)
+		if err != nil {
+			return fmt.Errorf("%w: %w", admin.ErrLoggedPassword, err)
+		}
+		out = api.ReadsSQL{Statements: traits.LoginSQL(a, clause), Unlogged: clause.Unlogged}
+		return nil
 	})
-	return statements, err
+	return out, err
 }
 
 // Unmatched implements admin.Credentials.

@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/passwordsql"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
@@ -116,10 +117,10 @@ func (t Traits) object(g instance.Grant) (on account.TableGrant, pattern bool) {
 }
 
 // LoginSQL returns the statements that create the login of an account, with what the account may read. They
-// contain its password. They revoke nothing.
-func (t Traits) LoginSQL(a account.Account) []string {
+// revoke nothing. password is the clause for the password of the login.
+func (t Traits) LoginSQL(a account.Account, password passwordsql.Clause) []string {
 	name := instance.QuoteAccount(a.ReadsLogin.User + "@%")
-	identified := name + " IDENTIFIED BY " + instance.Literal(a.ReadsLogin.Password)
+	identified := name + " " + password.SQL
 	if t.TLS {
 		identified += " REQUIRE SSL"
 	}
@@ -151,6 +152,9 @@ func (t Traits) LoginSQL(a account.Account) []string {
 		// The binlog has the DDL of the whole database, and tools stop at that of an unknown table.
 		grant(whole&^account.Select|account.References, t.database(g.Database))
 		grant(account.Select, g.SQL())
+	}
+	if password.Unlogged { // also the grants, which would stop a replica that lacks the user
+		return instance.State{}.Unlogged(all...)
 	}
 	return all
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/passwordsql"
 	"kingbus/internal/settings/account"
 )
 
@@ -18,6 +19,8 @@ func partialAccount() account.Account {
 	}
 }
 
+var byQuote = passwordsql.Clause{SQL: "IDENTIFIED BY ''''"}
+
 func TestLoginSQL(t *testing.T) {
 	const tables = "|GRANT REFERENCES ON `app`.*|GRANT SELECT ON `app`.`a`|GRANT SELECT ON `app`.`b`|GRANT SELECT ON "
 	for traits, want := range map[Traits]string{
@@ -26,7 +29,7 @@ func TestLoginSQL(t *testing.T) {
 		{Version: "5.6.51"}: "GRANT USAGE ON *.* IDENTIFIED BY ''''|GRANT REPLICATION CLIENT, RELOAD ON *.*" + tables +
 			"`my\\_shop`.*",
 	} {
-		got := strings.ReplaceAll(strings.Join(traits.LoginSQL(partialAccount()), "|"), " TO 'r'@'%'", "")
+		got := strings.ReplaceAll(strings.Join(traits.LoginSQL(partialAccount(), byQuote), "|"), " TO 'r'@'%'", "")
 		if got != want {
 			t.Errorf("%s: %s", traits.Version, got)
 		}
@@ -37,7 +40,8 @@ func TestLoginSQL(t *testing.T) {
 func TestLoginViews(t *testing.T) {
 	a := partialAccount()
 	a.Tables = nil
-	if got := (Traits{Version: "8.4.0"}).LoginSQL(a); !slices.Contains(got, "GRANT SHOW VIEW ON *.* TO 'r'@'%'") {
+	got := Traits{Version: "8.4.0"}.LoginSQL(a, byQuote)
+	if !slices.Contains(got, "GRANT SHOW VIEW ON *.* TO 'r'@'%'") {
 		t.Errorf("got %q", got)
 	}
 }
@@ -45,7 +49,7 @@ func TestLoginViews(t *testing.T) {
 // TestLoginCheck: the printed grants fit exactly, and each wider one is named.
 func TestLoginCheck(t *testing.T) {
 	a, traits := partialAccount(), Traits{Version: "8.4.0"}
-	printed := traits.LoginSQL(a)
+	printed := traits.LoginSQL(a, byQuote)
 	for grant, wide := range map[string]bool{
 		"USAGE ON *.*": false, "SELECT ON `my_shop`.`t`": false, "LOCK TABLES ON `app`.*": false,
 		"SELECT ON *.*": true, "PROCESS ON *.*": true, "REFERENCES ON `hr`.*": true, "SELECT ON `app`.*": true,

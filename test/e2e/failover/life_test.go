@@ -109,7 +109,11 @@ func (l *lifetime) rotate() {
 	u, old := l.of("rotate-password"), l.password()
 	u.fails("is no account of kingbus", "--yes", "--account", "app")
 	u.fails("is the source", "--yes", "--skip", "db1")
-	rig.Wants(l.T, u.succeeds("--dry-run"), "'<password>'", "Nothing was changed.")
+	hidden := "'<password>'"
+	if l.maria {
+		hidden = "'<new hash>'"
+	}
+	rig.Wants(l.T, u.succeeds("--dry-run"), hidden, "Nothing was changed.")
 	u.interrupt("--yes", "--keep-old", "--account", "kingbus_admin")
 	report, _ := l.node.Run("check") // other findings decide the exit code
 	rig.Wants(l.T, report, "rotation of kingbus_admin is unfinished")

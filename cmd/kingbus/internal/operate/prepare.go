@@ -69,14 +69,14 @@ func serverPrepareCommand(p cli.Process) *cobra.Command {
 		Long:  prepareHelp,
 		Example: `  kingbus server prepare db1 db2 --user dba
   kingbus server prepare db1 db2 --user dba --password-file dba.pw --yes --confirm-gtids
-  kingbus server prepare db1 db2 --user dba --dry-run > prepare.sql`,
+  (umask 077; kingbus server prepare db1 db2 --user dba --dry-run > prepare.sql)`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	r := &preparation{p: p}
 	flags := cmd.Flags()
 	r.adminFlags(cmd)
 	flags.BoolVar(&r.confirmGTIDs, "confirm-gtids", false, "the applications run no statement that GTIDs forbid")
-	flags.BoolVar(&r.dry, "dry-run", false, "only print the SQL, with the passwords of kingbus's accounts")
+	flags.BoolVar(&r.dry, "dry-run", false, "only print the SQL, with the passwords of kingbus's accounts or their hashes")
 	flags.StringSliceVar(&r.opts.IgnoreClients, "ignore-client", nil,
 		"turn GTIDs on although this `USER` reads the binlog, for example a CDC tool that needs no change for "+
 			"them")

@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -17,7 +18,7 @@ func userReadsSQLCommand(p cli.Process) *cobra.Command {
 		Use:   "reads-sql NAME[@HOST]",
 		Short: "Print the statements that create the MySQL user of an account",
 		Long: `Print the statements that create the MySQL user of an account with --reads-user. They grant
-what the account may read, and contain the password of that user.
+what the account may read, and contain the password of that user, or for MariaDB its hash.
 
 Run them at the source, and again after the account has got more tables or privileges.
 They revoke nothing: ` + "`kingbus check`" + ` names what that user should lose.`,
@@ -33,6 +34,10 @@ They revoke nothing: ` + "`kingbus check`" + ` names what that user should lose.
 		sql, err := api.OpReadsSQL.Call(ctx, c.Client, api.None{}, user, host)
 		if err != nil {
 			return err
+		}
+		if sql.Unlogged {
+			fmt.Fprintln(p.Stderr, "warning: the source refuses password hashes, so these statements stay out of its "+
+				"binlog. Also run them on each replica")
 		}
 		return out.Result(sql, strings.Join(sql.Statements, ";\n")+";")
 	})
