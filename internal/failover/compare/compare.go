@@ -65,6 +65,10 @@ type run struct {
 	// waiting are the tables with suspects, and held is the memory that the suspects take.
 	waiting []*table
 	held    int
+	// replaced has each table whose walk has begun. It is true if another table may have taken the name since.
+	replaced map[lexer.TableName]bool
+	// renamed means that a server has run a statement that can rename a table.
+	renamed bool
 }
 
 // Run compares the servers. It returns an error only if it cannot begin. If it has to stop later, also because ctx
@@ -75,6 +79,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		cfg.Progress = func(string, uint64, uint64) {}
 	}
 	r := &run{Config: cfg, result: Result{Began: time.Now().UTC(), Tables: []Table{}}}
+	r.replaced = map[lexer.TableName]bool{}
 	if err := r.open(ctx); err != nil {
 		return Result{}, err
 	}
@@ -87,12 +92,8 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		stopped = r.compare(ctx, tables)
 	}
 	// A table that is gone may only have another name now.
-	if stopped == nil && slices.ContainsFunc(tables, func(t table) bool { return t.skipped == gone }) {
-		var added []table
-		if added, stopped = r.list(ctx); stopped == nil {
-			stopped = r.compare(ctx, added)
-		}
-		tables = append(tables, added...)
+	if stopped == nil && (r.renamed || slices.ContainsFunc(tables, func(t table) bool { return t.skipped == gone })) {
+		tables, stopped = r.repeat(ctx, tables)
 	}
 	if stopped != nil && ctx.Err() != nil {
 		stopped = errors.New("it was interrupted")
@@ -210,6 +211,7 @@ func (r *run) compare(ctx context.Context, tables []table) error {
 	for i := range tables {
 		t := &tables[i]
 		t.progress = fmt.Sprintf("comparing %s (table %d of %d)", ShortName(t.TableName), i+1, len(tables))
+		r.replaced[t.TableName] = false
 		if err := t.note(r.walk(ctx, t)); err != nil {
 			return err
 		}
@@ -224,7 +226,13 @@ func (r *run) compare(ctx context.Context, tables []table) error {
 	if err := r.rounds(ctx); err != nil {
 		return err
 	}
-	return r.checkRoles(ctx)
+	if err := r.checkRoles(ctx); err != nil || !r.renamed {
+		return err
+	}
+	if err := r.catchUp(ctx); err != nil { // the replica may have yet to rename its tables
+		return err
+	}
+	return r.noteRenames(ctx)
 }
 
 // finish ends the work on a table if it has been walked, and has no suspects.
@@ -257,6 +265,9 @@ func (r *run) conclude(tables []table, stopped error) {
 		if t.skipped != "" {
 			res.Skipped = append(res.Skipped, Skipped{t.TableName, t.skipped})
 			continue
+		}
+		if r.isStale(*t) {
+			t.doubt = replacedReason
 		}
 		t.conclude(r.format)
 		if t.Verdict != Equal && res.Verdict != Different {

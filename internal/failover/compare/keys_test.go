@@ -72,8 +72,7 @@ func keyValues(maria bool) map[string]string {
 	return all
 }
 
-// TestKeys: each value of a key finds exactly its row, and splits the table where ORDER BY does. A row that its key
-// did not find would count as deleted at both servers, and so as equal.
+// TestKeys: each value of a key finds exactly its row, and splits the table where ORDER BY does.
 func TestKeys(t *testing.T) {
 	need.EachVersion(t)
 	for _, flavour := range append(mysqltest.MariaDBs(t), mysqltest.MySQL97) {

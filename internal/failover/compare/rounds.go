@@ -42,6 +42,8 @@ func (c cells) equal(other cells) bool { return slices.Equal(c, other) }
 // suspect is a row that may differ. Without a key, it stands for the whole table.
 type suspect struct {
 	key key
+	// chunk is the condition of its chunk if the key does not find the row, or else "".
+	chunk string
 	// reads are those of this round: the source, the replica, and the source again.
 	reads [3]cells
 	// seen has the state of each cell. So a quiet column of a busy row gets a verdict.
@@ -81,7 +83,7 @@ func (s *suspect) judge() Verdict {
 }
 
 // suspect adds a suspect. It runs the rounds if there is no memory for more.
-func (r *run) suspect(ctx context.Context, t *table, k key) error {
+func (r *run) suspect(ctx context.Context, t *table, s *suspect) error {
 	if t.doubt != "" {
 		return nil
 	}
@@ -94,11 +96,11 @@ func (r *run) suspect(ctx context.Context, t *table, k key) error {
 		}
 	}
 	size := 2
-	if k != nil {
+	if s.key != nil {
 		size = 1 + len(t.layout.cells)
 	}
-	t.suspects = append(t.suspects, &suspect{key: k, seen: make([]sighting, size)})
-	r.held += 300 + len(k.id()) + 56*size
+	s.seen, t.suspects = make([]sighting, size), append(t.suspects, s)
+	r.held += 300 + len(s.key.id()) + 56*size
 	if r.held < maxHeld {
 		return nil
 	}
@@ -199,19 +201,35 @@ func (s *session) readSuspects(ctx context.Context, t *table, read int) (err err
 		t.suspects[0].reads[read], err = s.sum(ctx, t.layout, "TRUE")
 		return err
 	}
+	return s.lookUp(ctx, t, t.suspects, t.layout.cells, func(row *suspect, found cells) { row.reads[read] = found })
+}
+
+// lookUp reads some hashes of suspects, and gives them to take.
+func (s *session) lookUp(
+	ctx context.Context, t *table, suspects []*suspect, hashes []string, take func(*suspect, cells),
+) error {
 	l := t.layout
-	limit := 2 * chunkBytes / (keyBytes(l.key) + 200 + 50*len(l.cells))
-	for batch := range slices.Chunk(t.suspects, max(1, min(500, t.chunk, limit/32))) { // with room for versions
-		ways := make([]string, len(batch))
-		for i, row := range batch {
-			ways[i] = l.is(row.key)
-		}
-		found, _, err := s.hashes(ctx, l, l.cells, strings.Join(ways, " OR "), limit)
-		if err != nil {
-			return err
-		}
+	limit := 2 * chunkBytes / (keyBytes(l.key) + 200 + 50*len(hashes))
+	for batch := range slices.Chunk(suspects, max(1, min(500, t.chunk, limit/32))) { // with room for versions
+		byChunk := map[string][]*suspect{}
 		for _, row := range batch {
-			row.reads[read] = found[row.key.id()]
+			byChunk[row.chunk] = append(byChunk[row.chunk], row)
+		}
+		for where, rows := range byChunk {
+			if where == "" {
+				ways := make([]string, len(rows))
+				for i, row := range rows {
+					ways[i] = l.is(row.key)
+				}
+				where = strings.Join(ways, " OR ")
+			}
+			found, _, err := s.hashes(ctx, l, hashes, where, limit)
+			if err != nil {
+				return err
+			}
+			for _, row := range rows {
+				take(row, found[row.key.id()])
+			}
 		}
 	}
 	return nil

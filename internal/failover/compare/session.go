@@ -39,6 +39,8 @@ type session struct {
 	plain instance.Conn
 	side  int
 	state instance.State // at the beginning
+	// identities is set by run.noteRenames.
+	identities identities
 	// busy is the time in Query for which run.rest has not paused yet. latency is that of the fastest query.
 	busy, latency time.Duration
 }

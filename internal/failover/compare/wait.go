@@ -12,7 +12,7 @@ import (
 // checkEvery is the time between two checks of the roles. They also keep the sessions alive in a long pause.
 const checkEvery = 2 * time.Second
 
-// checkRoles returns an error if the source may no longer be the source of the replica.
+// checkRoles returns an error if the source may no longer be the source of the replica. It also looks for renames.
 func (r *run) checkRoles(ctx context.Context) error {
 	for _, s := range r.servers {
 		now, err := instance.Show(ctx, s.plain,
@@ -27,8 +27,8 @@ func (r *run) checkRoles(ctx context.Context) error {
 			r.format = format
 		}
 	}
-	var err error
-	if r.Check != nil {
+	err := r.noteRenames(ctx)
+	if err == nil && r.Check != nil {
 		err = r.Check(ctx)
 	}
 	r.checked = time.Now()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -33,7 +34,7 @@ func (r *run) walk(ctx context.Context, t *table) (err error) {
 		return nil
 	}
 	if t.lacks = t.definitions.lacks(); t.lacks != "" { // DDL may be on its way to the replica
-		return r.suspect(ctx, t, nil)
+		return r.suspect(ctx, t, &suspect{})
 	}
 	if err := t.definitions.mismatch(); err != nil {
 		return err
@@ -54,8 +55,8 @@ func (r *run) walk(ctx context.Context, t *table) (err error) {
 		default:
 			return err
 		}
-		for _, k := range suspects {
-			if err := r.suspect(ctx, t, k); err != nil {
+		for _, s := range suspects {
+			if err := r.suspect(ctx, t, s); err != nil {
 				return err
 			}
 		}
@@ -86,7 +87,7 @@ func (r *run) walkKeyless(ctx context.Context, t *table) error {
 	if sums[source].equal(sums[replica]) {
 		return nil
 	}
-	return r.suspect(ctx, t, nil)
+	return r.suspect(ctx, t, &suspect{})
 }
 
 // sum returns the number of some rows, and the sum of their hashes.
@@ -121,8 +122,8 @@ type walker struct {
 	guide int
 }
 
-// chunk compares the next chunk, and returns the keys of its suspects. After an error, the chunk is still to do.
-func (w *walker) chunk(ctx context.Context) (suspects []key, err error) {
+// chunk compares the next chunk, and returns its suspects. After an error, the chunk is still to do.
+func (w *walker) chunk(ctx context.Context) (suspects []*suspect, err error) {
 	l, where := w.table.layout, w.table.layout.beyond(">", w.after)
 	query := fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d,1",
 		l.keys, l.from, where, l.order, w.table.chunk-1)
@@ -171,8 +172,8 @@ func (w *walker) both(f func(*session) error) error {
 	return err
 }
 
-// differing returns the keys of the rows of a chunk whose hashes differ.
-func (w *walker) differing(ctx context.Context, where string) (keys []key, err error) {
+// differing returns the rows of a chunk whose hashes differ.
+func (w *walker) differing(ctx context.Context, where string) (suspects []*suspect, err error) {
 	l := w.table.layout
 	var found [2]map[string]cells
 	var order [2][]key
@@ -183,15 +184,39 @@ func (w *walker) differing(ctx context.Context, where string) (keys []key, err e
 	if err != nil {
 		return nil, err
 	}
+	var bySide [2][]*suspect
 	for side, listed := range order {
 		for _, k := range listed {
 			a, b := found[source][k.id()], found[replica][k.id()]
 			if !a.equal(b) && (side == source || a == nil) {
-				keys = append(keys, k)
+				bySide[side] = append(bySide[side], &suspect{key: k})
 			}
 		}
 	}
-	return keys, nil
+	err = w.both(func(s *session) error { return w.tryKeys(ctx, s, bySide[s.side], where) })
+	return slices.Concat(bySide[:]...), err
+}
+
+// tryKeys finds the suspects that a server has in a chunk, but does not find by their keys, such as the largest value
+// of a FLOAT(9,6). The rounds would take these for deleted at both servers, so they must read the chunk instead.
+func (w *walker) tryKeys(ctx context.Context, s *session, suspects []*suspect, where string) error {
+	noHash := []string{"'0'"}
+	var unfound []*suspect
+	err := s.lookUp(ctx, w.table, suspects, noHash, func(row *suspect, found cells) {
+		if found == nil {
+			unfound = append(unfound, row)
+		}
+	})
+	if err != nil || len(unfound) == 0 {
+		return err
+	}
+	listed, _, err := s.hashes(ctx, w.table.layout, noHash, where, 2*w.most)
+	for _, row := range unfound {
+		if listed[row.key.id()] != nil { // otherwise, it has just been deleted
+			row.chunk = where
+		}
+	}
+	return err
 }
 
 // hashes returns the cells of some rows by the ids of their keys, and the keys in the server's order. It reads at

@@ -10,6 +10,7 @@ import (
 	rows "kingbus/internal/failover/compare"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
@@ -295,4 +296,40 @@ func cascadedHistory(t *testing.T, s *site) {
 	s.compare(t, 0, "r1")
 	s.plant(t, "DELETE FROM d.c")
 	s.compare(t, 4, "r1").want(t, 4, "id=2: differs in row_end")
+}
+
+// swappedNames swaps a table that has been read with one that differs, and has not had its turn.
+func swappedNames(t *testing.T, s *site) {
+	s.write(t, "CREATE TABLE d.m (id INT PRIMARY KEY); INSERT INTO d.m SELECT n FROM "+numbers(10_000))
+	for _, engine := range need.More(t, []string{"InnoDB"}, []string{"InnoDB", "MyISAM"}) {
+		s.write(t, "DROP TABLE IF EXISTS d.a, d.z; CREATE TABLE d.a (id INT PRIMARY KEY, v INT) ENGINE = "+engine+
+			"; CREATE TABLE d.z LIKE d.a; INSERT INTO d.a VALUES (1, 0); INSERT INTO d.z VALUES (1, 0)")
+		s.plant(t, "UPDATE d.z SET v = 1")
+		cmd, end := s.startFrozenAt(t, "FROM `d`.`m` FORCE", "r1", "--max-load=4")
+		s.write(t, "RENAME TABLE d.a TO d.tmp, d.z TO d.a, d.tmp TO d.z")
+		must(t, cmd.Process.Signal(syscall.SIGCONT))
+		end().want(t, 4, "different   d.a: 1 row", "2 tables equal, 1 different, 0 unverified")
+	}
+}
+
+// unfoundKey has a row that MySQL does not find by its own key.
+func unfoundKey(t *testing.T, s *site) {
+	s.write(t, "CREATE TABLE d.f (k FLOAT(9,6) PRIMARY KEY, v INT); INSERT INTO d.f VALUES (1, 0), (999.999999, 0)")
+	s.plant(t, "UPDATE d.f SET v = 1 ORDER BY k DESC LIMIT 1")
+	s.compare(t, 4, "r1").want(t, 4, "different   d.f: 1 row", "differs in v")
+}
+
+// repairTable runs the statements of "Repair one table" in docs/compare.md.
+func repairTable(t *testing.T, s *site) {
+	page, err := os.ReadFile("../../../docs/compare.md")
+	must(t, err)
+	_, section, _ := strings.Cut(string(page), "## Repair one table")
+	_, statements, _ := strings.Cut(section, "```sql\n")
+	statements, _, _ = strings.Cut(statements, "```")
+	s.write(t, "CREATE TABLE d.orders (id INT PRIMARY KEY, v INT); INSERT INTO d.orders VALUES (1, 1), (2, 2), (3, 3)")
+	s.plant(t, "DELETE FROM d.orders WHERE id = 1; UPDATE d.orders SET v = 9; INSERT INTO d.orders VALUES (4, 4)")
+	s.compare(t, 4, "r1").want(t, 4, "d.orders: 4 rows", "rows_differ")
+	s.write(t, strings.TrimSuffix(strings.TrimSpace(strings.ReplaceAll(statements, "shop.", "d.")), ";"))
+	s.compare(t, 0, "r1", "--table=d.orders")
+	rig.AwaitValue(t, s.replica, "SELECT SUM(id * v) FROM d.orders", "14")
 }

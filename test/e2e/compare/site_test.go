@@ -46,7 +46,8 @@ func TestCompare(t *testing.T) {
 			}{
 				{"load", underLoad}, {"shapes", shapes}, {"output", output}, {"accounts", accounts},
 				{"doubts", doubts}, {"replace", replaceParent}, {"ahead", replicaAhead}, {"stops", stops},
-				{"cascade", cascadedHistory}, {"roles", changedRoles},
+				{"cascade", cascadedHistory}, {"swap", swappedNames}, {"unfound", unfoundKey}, {"repair", repairTable},
+				{"roles", changedRoles},
 			} {
 				t.Run(c.name, func(t *testing.T) {
 					s.write(t, "DROP DATABASE IF EXISTS d; CREATE DATABASE d")
@@ -176,13 +177,19 @@ func (s *site) start(t *testing.T, args ...string) (*exec.Cmd, func() outcome) {
 // startFrozen starts a slow comparison, and freezes it after its first chunk, until it gets SIGCONT.
 func (s *site) startFrozen(t *testing.T, args ...string) (*exec.Cmd, func() outcome) {
 	t.Helper()
+	return s.startFrozenAt(t, "SUM(CAST(CONV(", append(args, "--max-load=1")...)
+}
+
+// startFrozenAt freezes a comparison when the replica has got a statement with a text.
+func (s *site) startFrozenAt(t *testing.T, statement string, args ...string) (*exec.Cmd, func() outcome) {
+	t.Helper()
 	log := filepath.Join(s.replica.Dir, "general.log")
 	must(t, os.RemoveAll(log))
 	rig.Execute(t, s.replica, "SET GLOBAL general_log_file = '"+log+"', GLOBAL general_log = ON")
-	cmd, end := s.start(t, append(args, "--max-load=1")...)
+	cmd, end := s.start(t, args...)
 	wait.For(t, "the first chunk", func() error {
 		text, err := os.ReadFile(log)
-		return wait.That(bytes.Contains(text, []byte("SUM(CAST(CONV(")), "the general log has none: %v", err)
+		return wait.That(bytes.Contains(text, []byte(statement)), "the general log has none: %v", err)
 	})
 	must(t, cmd.Process.Signal(syscall.SIGSTOP))
 	rig.Execute(t, s.replica, "SET GLOBAL general_log = OFF")
