@@ -60,7 +60,7 @@ func (s *Server) clusterOf(st api.Status) check.Cluster {
 		c.Notifying = s.cfg.Notifier.Findings(c.Members)
 	}
 	if s.cfg.Logins != nil {
-		c.Rotating = s.cfg.Logins.Rotating()
+		c.Rotating, c.Exposure = s.cfg.Logins.Rotating(), s.cfg.Logins.Exposure()
 	}
 	variables := s.cfg.Variables.Show()
 	is := func(setting, value string) bool {

@@ -29,6 +29,8 @@ type Credentials interface {
 	Unmatched(ctx context.Context, grants account.TableGrants) (account.TableGrants, error)
 	// Rotating returns the users whose rotation has begun and not ended, as far as this node knows.
 	Rotating() []string
+	// Exposure describes the passwords that the binlog may have, as far as this node knows.
+	Exposure() password.Exposure
 	// AdvanceRotation stores a stage of a rotation, all or nothing.
 	AdvanceRotation(ctx context.Context, q password.RotationStage) error
 }

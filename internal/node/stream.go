@@ -21,6 +21,7 @@ import (
 	"kingbus/internal/replication/meter"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/replication/source"
+	"kingbus/internal/settings/password"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive/upload"
@@ -62,15 +63,18 @@ func (p *Process) openCore(key datakey.Identities, describe observe.Source) (*co
 		unarchived = c.hold.Unarchived
 	}
 	c.stream = stream.New(stream.Config{
-		Dir:           c.cfg.DataDir,
-		Log:           c.log.With("part", "store"),
-		Cluster:       cluster.Config{Peering: peering, DataKey: key},
-		Retention:     func() stream.Retention { return c.variables.Values().Retention },
-		Kept:          slot.Kept,
-		Unarchived:    unarchived,
-		DiskReserve:   c.cfg.DiskReserve,
-		Hooks:         &c.hooks,
-		FirstSettings: map[string]json.RawMessage{formats.LoopbackKey: meta.Encode(true)},
+		Dir:         c.cfg.DataDir,
+		Log:         c.log.With("part", "store"),
+		Cluster:     cluster.Config{Peering: peering, DataKey: key},
+		Retention:   func() stream.Retention { return c.variables.Values().Retention },
+		Kept:        slot.Kept,
+		Unarchived:  unarchived,
+		DiskReserve: c.cfg.DiskReserve,
+		Hooks:       &c.hooks,
+		FirstSettings: map[string]json.RawMessage{
+			formats.LoopbackKey:          meta.Encode(true),
+			formats.UnloggedPasswordsKey: password.NoneLogged(),
+		},
 		ApplySettings: c.applySettings,
 		AmendSettings: func(ctx context.Context, before meta.Settings, values settingValues) settingValues {
 			events := observe.Change(ctx, before, values, describe)

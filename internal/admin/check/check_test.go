@@ -90,6 +90,7 @@ func TestOfCluster(t *testing.T) {
 		}},
 		{"yes yes yes yes | | upgrade_held", func(c *Cluster) { c.Held = true }},
 		{"yes yes yes yes | | rotation_unfinished", func(c *Cluster) { c.Rotating = []string{"kingbus_admin"} }},
+		{"yes yes yes yes | | passwords_in_binlog", func(c *Cluster) { c.Exposure.Users = []string{"kingbus_admin"} }},
 		{"unknown no no no | stopped verdict_loss | writes_blocked", func(c *Cluster) {
 			c.Facts.Linked, c.Facts.Stopped = false, true
 		}},

@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/replication/readproxy"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/replication/source"
+	"kingbus/internal/settings/password"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/storage/archive/upload"
 )
@@ -63,6 +64,8 @@ type Cluster struct {
 	Notifying []health.Finding
 	// Rotating has the accounts at the MySQL servers whose password rotation is unfinished.
 	Rotating []string
+	// Exposure describes those whose password may be in the binlog.
+	Exposure password.Exposure
 	// Encryption has the nodes that are up, and encrypt their data.
 	Encryption []Encryption
 	// Placement, Kept, Upstream, Archive and Reads may be nil.

@@ -47,6 +47,7 @@ func (f *findings) collect(c Cluster, servers func()) {
 	f.cdc(c)
 	f.slots(c.Slots)
 	f.rotations(c.Rotating)
+	f.loggedPasswords(c.Exposure)
 	f.encryption(c)
 }
 

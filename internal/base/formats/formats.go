@@ -162,6 +162,7 @@ func settings() []Record {
 		{Setting, StopsKey, 9, nil, "the statements and incidents in the binlog that stop the replay of a backup"},
 		{Setting, DriftsKey, Drifts, nil, "the servers whose rows have differed in a backup test, and until when"},
 		{Setting, "password/", 7, nil, "the present and the next password from a rotation, by user"},
+		{Setting, UnloggedPasswordsKey, UnloggedPasswords, nil, "the accounts whose password is in no binlog"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
 		{Setting, TokenPrefix, 8, nil, "a [named token](../tokens.md) with the SHA-256 of its secret, by name"},
 		{Setting, SharedTokensKey, 8, nil, "which shared tokens are valid: `on`, `read-only` or `off`"},
@@ -254,6 +255,13 @@ const SeenBackupsKey = "seen-backups"
 
 // LoopbackKey is the setting that says what loopback-clients=auto does. The archive has a copy, for a recovery.
 const LoopbackKey = "avoid-loopback"
+
+// UnloggedPasswordsKey is the setting with the accounts whose password is in no binlog. The archive has a copy, for a
+// recovery.
+const UnloggedPasswordsKey = "unlogged-passwords"
+
+// UnloggedPasswords is the data format from which no node writes a password into the binlog of a MariaDB.
+const UnloggedPasswords = 12
 
 // PartialKey is the setting with the marks of partial replicas. The archive has a copy, for backups.
 const PartialKey = "partial"

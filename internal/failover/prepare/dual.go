@@ -79,6 +79,13 @@ func (all identities) dual() bool {
 	return slices.ContainsFunc(all, func(id identity) bool { return len(id.methods) > 1 })
 }
 
+// have reports whether an identity at a MariaDB has a password hash.
+func (all identities) have(hash string) bool {
+	return slices.ContainsFunc(all, func(id identity) bool {
+		return slices.ContainsFunc(id.methods, func(m method) bool { return m.Hash == hash })
+	})
+}
+
 // hidden returns a copy whose statements show no hash.
 func (all identities) hidden() (out identities) {
 	for _, id := range all {

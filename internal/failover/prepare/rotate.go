@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
@@ -54,6 +55,9 @@ type rotation struct {
 	found      map[*server]identities
 	// managing are the servers that kingbus manages with this account.
 	managing []string
+	// reused and absent are those of password.RotationStage.
+	reused bool
+	absent []string
 }
 
 // NewRotation returns the plan that changes the passwords of kingbus's accounts. It changes nothing.
@@ -74,9 +78,18 @@ func NewRotation(ctx context.Context, o RotateOptions) (*Plan, error) {
 			return nil, err
 		}
 	}
+	absent, err := p.absentBackup(ctx, o)
+	if err != nil {
+		return nil, err
+	}
 	var rotations []*rotation
 	for _, user := range o.users(all) {
+		if len(o.Users) == 0 && slices.Contains(absent, user) {
+			p.warn("no server has the account %s, so %s gets no password", user, o.Files[user])
+			continue
+		}
 		r := &rotation{Plan: p, RotateOptions: o, unfinished: all.Rotated[user].Next, found: map[*server]identities{}}
+		r.absent = absent
 		r.login = Login{user, cmp.Or(o.Password, r.unfinished, NewPassword(""))}
 		for _, s := range managed {
 			if s.User == user && !slices.Contains(o.Skip, s.Name) {
@@ -100,6 +113,16 @@ func NewRotation(ctx context.Context, o RotateOptions) (*Plan, error) {
 		r.planEnd()
 	}
 	return p, p.warnOfOldPasswords(ctx, o)
+}
+
+// absentBackup returns the account for backups if no server has it.
+func (p *Plan) absentBackup(ctx context.Context, o RotateOptions) ([]string, error) {
+	for _, s := range p.servers {
+		if names, err := p.namesAt(ctx, s, o.Backup); err != nil || names != nil {
+			return nil, err
+		}
+	}
+	return []string{o.Backup}, nil
 }
 
 // users returns the accounts to change.
@@ -203,6 +226,7 @@ func (r *rotation) checkAt(ctx context.Context, c mysqlctl.Conn, s *server) (err
 		}
 		return r.thirdPassword()
 	}
+	r.reused = r.reused || r.found[s].have(passwordsql.Hash(r.login.Password))
 	_, err = r.found[s].adding(s, r.login.Password)
 	return err
 }
@@ -215,9 +239,13 @@ func (r *rotation) thirdPassword() error {
 }
 
 func (r *rotation) stage(name string) password.RotationStage {
-	return password.RotationStage{
+	q := password.RotationStage{
 		Stage: name, User: r.login.User, Password: r.login.Password, Replaces: r.unfinished, Servers: r.managing,
 	}
+	if r.view.Format >= formats.UnloggedPasswords { // an older node would refuse these fields
+		q.Unlogged, q.Reused, q.Absent = true, r.reused, r.absent
+	}
+	return q
 }
 
 func (r *rotation) planStage(name, what string) {

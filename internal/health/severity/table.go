@@ -36,6 +36,7 @@ var clusterRows = []Row{
 	{"distant_leader", Info, beats, "commits would be faster with another node as the leader"},
 	{"upgrade_held", Info, beats, "the upgrade is held, so some new protections are off"},
 	{"rotation_unfinished", Info, beats, "servers may still accept an old password of kingbus"},
+	{"passwords_in_binlog", Warning, beats, "readers of the binlog may know the passwords of kingbus; rotate them"},
 	{"node_not_encrypted", Info, beats, "a node stores rows as plain text that are encrypted elsewhere"},
 	{"archive_not_encrypted", Info, beats, "the archive has rows as plain text that are encrypted elsewhere"},
 	{"derived_password", Info, beats, "a copy of a node's settings would give access to the servers"},

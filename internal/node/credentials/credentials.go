@@ -56,7 +56,10 @@ func (c *Keeper) Rotate(ctx context.Context, password string) error {
 	if err := c.Follow.Rotate(ctx, now, password); err != nil {
 		return err
 	}
-	return c.SharePassword(ctx)
+	if err := c.SharePassword(ctx); err != nil || password == now.Password {
+		return err
+	}
+	return c.changedByHand(ctx)
 }
 
 // SharePassword stores the link's password for the managed servers that have the same account, and accept

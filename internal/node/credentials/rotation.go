@@ -87,6 +87,9 @@ func (c *Keeper) AdvanceRotation(ctx context.Context, q password.RotationStage) 
 	}
 	return meta.Decide(ctx, c.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		values, err := password.Advance(now, q)
+		if err == nil && c.recordsUnlogged() {
+			values[formats.UnloggedPasswordsKey] = meta.Encode(password.AdvanceUnlogged(now, q, c.accounts(now)))
+		}
 		if err != nil || q.Stage != password.Use {
 			return values, err
 		}

@@ -91,6 +91,12 @@ type RotationStage struct {
 	Replaces string `json:"replaces,omitempty"`
 	// Servers are the managed servers for which "use" stores the password. They must accept it.
 	Servers []string `json:"servers,omitempty"`
+	// Unlogged means that the command writes no password into a binlog. Earlier releases do not say that.
+	Unlogged bool `json:"unlogged,omitempty"`
+	// Reused means that a server had the password before the rotation.
+	Reused bool `json:"reused,omitempty"`
+	// Absent are accounts of kingbus that no server has.
+	Absent []string `json:"absent,omitempty"`
 }
 
 // Check returns an error if a field has an invalid value.
@@ -100,6 +106,8 @@ func (q RotationStage) Check() error {
 		return errors.New("the stage must be begin, use or end, or create for a new account")
 	case q.User == "" || len(q.User) > 96:
 		return errors.New("the user must have 1 to 96 bytes")
+	case len(q.Absent) > 1 || len(q.Absent) == 1 && len(q.Absent[0]) > 96:
+		return errors.New("only one user of at most 96 bytes can be absent")
 	case q.Password == "" || len(q.Password) > 256 || !utf8.ValidString(q.Password) ||
 		strings.ContainsAny(q.Password, "\x00\r\n"):
 		return errors.New("the password must be one line of 1 to 256 bytes, in UTF-8")

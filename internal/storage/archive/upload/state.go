@@ -36,6 +36,7 @@ func publicSettings() []string {
 		formats.DriftsKey,
 		formats.DistrustKey,
 		formats.LoopbackKey,
+		formats.UnloggedPasswordsKey,
 	}
 }
 
