@@ -115,6 +115,7 @@ cdc_host() {
 	put c1 /root/.bash_profile <<-END
 		PATH=/opt/cdc/python/bin:$(dirname "$(command -v go)"):\$PATH
 		export GOPROXY=file://$(go env GOMODCACHE)/cache/download GOSUMDB=off GOFLAGS='${GOFLAGS:-}' CGO_ENABLED=0
+		export CDC_PASSWORD=cdc-secret
 	END
 	wants cdc || return 0
 	ln -sfn /opt/cdc/zongji/node_modules /mnt/c1/root/node_modules

@@ -34,6 +34,8 @@
 # until they print the text. After "text fails", they must end with an error. On the production page, a
 # section "### With MySQL" or "### With MariaDB" runs only with that server.
 #
+# test/docs/passwords.sh supplies the passwords for which the commands ask.
+#
 # The line <!-- check NAME --> runs the section "## NAME" of the file with the page's name in
 # test/docs/steps. These steps serve only the check: they create data, cause failures and compare results.
 # Among them, <!-- play PAGE.md:ANCHOR --> runs a section to which the page sends its reader.
@@ -50,6 +52,7 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 . test/docs/disaster.sh
 . test/docs/kubernetes.sh
 . test/docs/outage.sh
+. test/docs/passwords.sh
 . test/docs/production.sh
 . test/docs/servers.sh
 . test/docs/snapshots.sh
@@ -352,7 +355,7 @@ run() {
 	[[ $site != stages && ${page:-} != docs/disaster-recovery.md ]] || typed=$(answers "$3")
 	case $1:$typed in
 	sh:?*) run sh "$2" "$(at_terminal "$2" "$3" "$typed")" ;;
-	sh:*) timeout "${DOCS_CHECK_SECONDS:-120}" bash -c "$(declare -f on); on \"\$@\"" sh "$2" bash -lec "$3" ;;
+	sh:*) timeout "${DOCS_CHECK_SECONDS:-120}" bash -c "$(declare -f on); on \"\$@\"" sh "$2" bash -lec "$(answering "$3")" ;;
 	sql:*) timeout "${DOCS_CHECK_SECONDS:-120}" bash -c "$(declare -f on); on \"\$@\"" sh "$2" mysql $([ "$server" != mysql-9.7 ] || echo --commands) --table <<<"$3" ;;
 	esac 2>&1 </dev/null
 }

@@ -71,7 +71,7 @@ run_printed() {
 	local text machine count=1 kind='' where='' commands='' line=0 printed
 	mapfile -t printed < <(tr -d '\r' </mnt/log | sed -n '/^Done: the directory belongs/,$s/^     //p')
 	for text in "${printed[@]}"; do
-		text=${text//DBA/dba} text=${text//PASSWORD/dba-secret}
+		text=${text//DBA/dba}
 		[[ $text != '# on '* ]] || { where=${text#'# on '}; continue; }
 		for machine in r1 k3; do
 			kind=sh commands=${text//MACHINE/$machine} count=$((count + 1))

@@ -163,8 +163,9 @@ func (s siteSteps) rebuildReplicas() {
 			continue
 		}
 		s.add("Give the empty replica "+r.Name+" the settings of the source", s.source.Host, install+" --restart")
-		s.add("Create your administrator there, with the PASSWORD that it has at the source", r.Host,
-			`mysql <<< "SET sql_log_bin = 0; CREATE USER DBA IDENTIFIED BY 'PASSWORD' REQUIRE SSL; `+
+		s.add("Create your administrator there, with the password that it has at the source", r.Host,
+			`read -rsp 'Password of DBA: ' password && `+
+				`mysql <<< "SET sql_log_bin = 0; CREATE USER DBA IDENTIFIED BY '$password' REQUIRE SSL; `+
 				`GRANT ALL ON *.* TO DBA WITH GRANT OPTION"`)
 	}
 	s.add("Prepare the servers. DBA is your administrator", s.here, s.prepare(s.replicas, backup))
