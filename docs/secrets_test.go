@@ -18,7 +18,7 @@ var (
 	writesSecret = regexp.MustCompile(`> *\S*(\.pw|\.key|token|secrets?)\b|` +
 		`(--show-secrets|--all-databases|server prepare)[^|\n]* > |(?s:cat >.*\$password)`)
 	// sqlLine matches what is typed into the mysql client, which is no shell.
-	sqlLine = regexp.MustCompile(`(?m)^ *(mysql>|CREATE USER .*-secret';$).*`)
+	sqlLine = regexp.MustCompile(`(?m)^ *(mysql>|CHANGE MASTER |CREATE USER .*-secret';$).*`)
 )
 
 // exposes returns the part of a block of commands that shows a secret to others, or "".
