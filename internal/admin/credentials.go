@@ -9,12 +9,15 @@ import (
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/password"
+	"kingbus/internal/storage/archive"
 )
 
 // Credentials reads and changes the passwords and keys for the MySQL servers.
 type Credentials interface {
 	// Keys returns the remembered keys, by address.
 	Keys() map[string]follow.Keys
+	// Known returns how the servers prove who they are.
+	Known() []archive.Server
 	// Rotate changes the password of the running link, and of managed servers with the same account.
 	Rotate(ctx context.Context, password string) error
 	// ChangeServer changes the login at a managed server, and that of the link if it is the same.

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/trust"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/recovery/restore"
@@ -31,6 +33,11 @@ func restoredServer(r api.RestoredServer) (mysqlctl.Server, error) {
 	}
 	s.Name = s.Address()
 	return s, nil
+}
+
+// accepting returns the context for the logins at a restored server.
+func accepting(ctx context.Context, r api.RestoredServer) context.Context {
+	return trust.Accepting(ctx, strings.Split(r.AcceptKeys, ","))
 }
 
 // restoreOptions returns how the server is restored.
@@ -87,7 +94,7 @@ func (s *Server) planRestore(ctx context.Context, _ *http.Request, ask api.PlanR
 	if err != nil {
 		return restore.Plan{}, "", err
 	}
-	plan, err := s.cfg.Restore.Plan(ctx, server, to)
+	plan, err := s.cfg.Restore.Plan(accepting(ctx, ask.Server), server, to)
 	return plan, "", refused(err)
 }
 
@@ -105,7 +112,7 @@ func (s *Server) restore(
 	if err != nil {
 		return restore.Progress{}, "", err
 	}
-	far, err := s.cfg.Restore.Step(ctx, server, ask.End, how, ask.Begin)
+	far, err := s.cfg.Restore.Step(accepting(ctx, ask.Server), server, ask.End, how, ask.Begin)
 	what := ""
 	if ask.Begin || far.Done {
 		what = fmt.Sprintf("restore the server %s up to %s, done: %v", server.Address(), ask.End, far.Done)

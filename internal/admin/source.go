@@ -25,14 +25,14 @@ func (s *Server) source(*http.Request) (api.Followed, error) {
 	if err != nil {
 		return api.Followed{}, &failure{api.CodeUnavailable, err, "install the version that the other nodes use"}
 	}
-	var keys map[string]follow.Keys
-	if s.cfg.Logins != nil {
-		keys = s.cfg.Logins.Keys()
-	}
-	return api.Followed{
+	out := api.Followed{
 		Said: now.Change(), HasPassword: now.Password != "", Stopped: now.Stopped, Until: now.Until,
-		Left: now.Left, Keys: keys, Link: s.snapshot().Source,
-	}, nil
+		Left: now.Left, Link: s.snapshot().Source,
+	}
+	if s.cfg.Logins != nil {
+		out.Keys, out.Servers = s.cfg.Logins.Keys(), s.cfg.Logins.Known()
+	}
+	return out, nil
 }
 
 func (s *Server) changeSource(ctx context.Context, _ *http.Request, c follow.Change) (string, error) {

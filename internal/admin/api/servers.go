@@ -145,6 +145,9 @@ type RestoredServer struct {
 	// CA is the path of a file that exists on the node. If set, the server's certificate must be
 	// signed by a CA in the file.
 	CA string `json:"ca,omitempty"`
+	// AcceptKeys are fingerprints that a managed server may show besides those that the cluster remembers,
+	// with commas between them.
+	AcceptKeys string `json:"accept_keys,omitempty"`
 	// ReplicateFrom is HOST:PORT at which the server reaches kingbus, if not at the nodes' addresses.
 	ReplicateFrom string `json:"replicate_from,omitempty"`
 	// History is the number of the history of the moment and of the backup. It is needed only if several

@@ -6,6 +6,7 @@ import (
 	"kingbus/internal/failover/routing"
 	"kingbus/internal/health"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/history"
 )
 
@@ -77,6 +78,8 @@ type Followed struct {
 	Until string `json:"until,omitempty"`
 	// Keys are the pinned keys of the source and the managed servers, by address.
 	Keys map[string]follow.Keys `json:"keys,omitempty"`
+	// Servers says how the source and the managed servers prove who they are.
+	Servers []archive.Server `json:"servers,omitempty"`
 	// Link is the connection of this node to the source.
 	Link Source `json:"link"`
 }

@@ -60,6 +60,8 @@ type Cluster struct {
 	Stopped []health.Finding
 	// Held means that the cluster keeps an older data format.
 	Held bool
+	// Format is the data format of the cluster, or 0 if it is unknown.
+	Format uint16
 	// Notifying has the findings about notifications, and about the logs of the other nodes.
 	Notifying []health.Finding
 	// Rotating has the accounts at the MySQL servers whose password rotation is unfinished.

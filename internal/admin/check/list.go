@@ -342,6 +342,7 @@ func (f *findings) recovery(c Cluster) {
 		})
 	}
 	f.access(a)
+	f.archivedKeys(c)
 	f.backups(a.Backups, c.Source)
 	if e := a.Expiring; e != nil {
 		f.warn(health.Finding{

@@ -81,6 +81,16 @@ const FinalArchive = 11
 // ArchivedNodes is the data format from which the archive has the common settings of the nodes.
 const ArchivedNodes = 11
 
+// ArchivedServers is the data format from which the archive has the addresses, keys and CAs of the servers.
+const ArchivedServers = 12
+
+// CAFilesKey is the setting that says where the machines of the servers have the cluster's CA.
+const CAFilesKey = "ca-files"
+
+// CAFiles is the data format of CAFilesKey, and so the first in which managed replicas verify the nodes. An older
+// leader would not turn that off for a node that they cannot verify.
+const CAFiles = 12
+
 // SlotPrefix is the prefix of the keys of slots. The name of the slot follows it.
 const SlotPrefix = "slots/"
 
@@ -168,6 +178,7 @@ func settings() []Record {
 		{Setting, SharedTokensKey, 8, nil, "which shared tokens are valid: `on`, `read-only` or `off`"},
 		{Setting, LoopbackKey, 9, nil, "`true` if `loopback-clients=auto` means `avoid`, as in a new cluster"},
 		{Setting, "server-key/", 7, nil, "the fingerprints of a server's present and next TLS key, by `HOST:PORT`"},
+		{Setting, CAFilesKey, CAFiles, nil, "where the machines of the servers have the cluster's CA"},
 	}
 }
 
@@ -308,6 +319,7 @@ func reports() []Record {
 			"the leader's connection to the source",
 		},
 		{Report, "address", 3, nil, "the address of a node for replicas"},
+		{Report, "ca", CAFiles, nil, "the cluster's CA at a node, and whether it verifies that address"},
 		{Report, "slots", 3, nil, "the position of the consumer of each slot"},
 		{
 			Report, "reach", 3,
@@ -411,7 +423,7 @@ func objects() []Record {
 			map[string]uint16{
 				"complete": 7, "retention": Backups, "retention.long_term": LongTerm, "backup_overdue": 8,
 				"format": 7, "oldest": 7, "ends": 7, "copy": 7, "owner.format": 7, "clock_ahead": ArchivedClock,
-				"final": FinalArchive,
+				"final": FinalArchive, "servers": ArchivedServers,
 			},
 			"what the cluster knows about its binlog beyond the files; also its lease",
 		},
@@ -419,7 +431,7 @@ func objects() []Record {
 			Object, "histories/", 7,
 			map[string]uint16{
 				"retention.long_term": LongTerm, "backup_overdue": 8, "clock_ahead": ArchivedClock,
-				"final": FinalArchive,
+				"final": FinalArchive, "servers": ArchivedServers,
 			},
 			"a lasting copy of the first state with each history or import",
 		},

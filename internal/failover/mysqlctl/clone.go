@@ -41,6 +41,12 @@ const MariaRebuild = "Replace its data with `kingbus restore into DIR --to lates
 	"another server (docs/errant-transactions.md, \"MariaDB\"), " +
 	"and then run `kingbus server rejoin` again"
 
+// Verify logs in at a donor, so that the policy of the Dialer checks it. Call it just before a program that checks
+// nothing sends the password there.
+func (d Dialer) Verify(ctx context.Context, donor Server) error {
+	return d.On(ctx, donor, func(Conn) error { return nil })
+}
+
 // CloneFrom replaces all data of the server with a copy of another server. It first disables
 // semi-sync, because no replica would acknowledge the changes of CLONE. It also disables
 // super_read_only, which would prevent CLONE from removing the old data. Applications must not write

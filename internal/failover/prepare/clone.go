@@ -80,6 +80,10 @@ func (p *Plan) planCopy(s *server) {
 		if err := p.on(ctx, s, func(c mysqlctl.Conn) error { return stillEmpty(ctx, c) }); err != nil {
 			return err
 		}
+		// CLONE knows no pinned keys, so this login verifies the source for it.
+		if err := p.on(ctx, src, func(mysqlctl.Conn) error { return nil }); err != nil {
+			return err
+		}
 		return p.copy(ctx, op, s, copying)
 	})
 	p.planAdd(s)

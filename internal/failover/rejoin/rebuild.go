@@ -107,8 +107,14 @@ func (j *Rejoiner) startCopy(ctx context.Context, p copyPlan, allowed func(conte
 	limit, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var cloning *time.Timer
+	verified := func(ctx context.Context) error { // CloneFrom calls it last when replication has stopped
+		if err := j.fleet.Dial.Verify(ctx, donor); err != nil {
+			return err
+		}
+		return allowed(ctx)
+	}
 	err := j.fleet.Dial.On(limit, s, func(c mysqlctl.Conn) error {
-		return c.CloneFrom(limit, donor, allowed, func() { cloning = time.AfterFunc(cloneTime, cancel) })
+		return c.CloneFrom(limit, donor, verified, func() { cloning = time.AfterFunc(cloneTime, cancel) })
 	})
 	r.Started = cloning != nil && !cloning.Stop()
 	switch {
@@ -116,6 +122,7 @@ func (j *Rejoiner) startCopy(ctx context.Context, p copyPlan, allowed func(conte
 		r.Down = true
 	case wire.IsCode(err, wire.ErOptionPreventsStatement): // the leader has just fenced the old source, see fenceFormer
 	case wire.Alive(err) && !wire.IsCode(err, erCloneRunning),
+		errors.Is(err, wire.ErrUntrusted),
 		errors.Is(err, roster.ErrBusy),
 		errors.Is(err, fleet.ErrSource),
 		errors.Is(err, mysqlctl.ErrSpared):

@@ -1,4 +1,5 @@
 // Package trust decides how a MySQL server must prove who it is: by a CA, by a pinned key, or not at all.
+// A node has a Verifier. A command has a Guard, which gets what the Verifier knows from a node or from the archive.
 package trust
 
 import (
@@ -17,6 +18,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/storage/archive"
 )
 
 // Verifier decides how each MySQL server proves who it is, before it gets a password.
@@ -84,7 +86,10 @@ func (t *Verifier) Policy(address string, target dialer.Target) (dialer.Trust, e
 		return t.reading(address, f)
 	case target.Purpose == dialer.Next:
 		return t.reading(address, &logins.Following{Setting: f.Setting, Source: t.asSource(address, target, f)})
-	case target.Purpose == dialer.Visit || !known:
+	case target.Purpose == dialer.Visit:
+		guard := &Guard{read: func(context.Context) ([]archive.Server, error) { return t.Known(), nil }}
+		return guard.Policy(address, target)
+	case !known:
 		return dialer.Stranger(address, target)
 	}
 	return t.managing(address, target, f)

@@ -102,7 +102,8 @@ func TestTrust(t *testing.T) {
 			{read, "db1", "", "", false}, {manage, "db1", "", "", true}, {read, "db1", "", "a", true},
 			{manage, "db1", "", "b", false}, {manage, "db1", "b", "b", true}, {manage, "db1", "", "", false},
 			{manage, "r1", "", "b", true}, {manage, "r1", "", "c", false}, {read, "r1", "", "c", false},
-			{read, "r1", "", "b", true}, {visit, "r1", "", "c", true}, {manage, "r1", "c", "c", true},
+			{read, "r1", "", "b", true}, {visit, "r1", "", "c", false}, {visit, "r1", "", "b", true},
+			{visit, "other", "", "c", true}, {manage, "r1", "c", "c", true},
 			{read, "other", "", "a", false}, {manage, "other", "", "a", true}, {manage, "other", "", "b", true},
 		},
 		wire.TLSVerifyCA: {

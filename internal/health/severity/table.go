@@ -58,6 +58,7 @@ var clusterRows = []Row{
 	{"replicas_hold_commits", Critical, stops, "commits hang, because too few replicas acknowledge them"},
 	{"replicas_late", Warning, stops, "commits no longer wait for replicas, because those were too slow"},
 	{"not_managed", Info, beats, "kingbus cannot replace the source, because it does not manage it"},
+	{"nodes_unverified", Info, beats, "this replica would send its password to an impostor of a node"},
 	{"no_replica", Info, beats, "there is no managed server that could replace the source"},
 	{"refused", Warning, stops, "kingbus would refuse a switchover to this server"},
 	{"failover_follow", Info, beats, "another tool does the failover, and kingbus cannot check it"},
@@ -75,6 +76,7 @@ var clusterRows = []Row{
 	// Nobody can close a gap. If no backup follows it, backup_unusable stops the heartbeat.
 	{"archive_gaps", Critical, beats, "the archive lacks binlog files, so their time cannot be restored"},
 	{"archive_locked", Info, beats, "no node has the key for some files of the archive"},
+	{"archive_lacks_keys", Info, beats, "backups cannot verify the servers until the upgrade is finished"},
 	{"no_backup", Info, beats, "the archive has no backup"},
 	{"backups_gone", Critical, stops, "all backups have vanished from the archive"},
 	{"backup_unusable", Critical, stops, "no backup can be restored up to the present"},

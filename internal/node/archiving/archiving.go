@@ -70,6 +70,7 @@ type Progress struct {
 	Received     func() time.Time
 	CurrentUntil func(time.Time) time.Time
 	Left         func() bool
+	Servers      func() []archive.Server
 	Protecting   func() uint16
 }
 
@@ -94,6 +95,7 @@ func (a *Archiver) prepareUploads(p Progress) {
 		Received:     p.Received,
 		CurrentUntil: p.CurrentUntil,
 		Left:         p.Left,
+		Servers:      p.Servers,
 		Peers:        a.Peers,
 		Protecting:   p.Protecting,
 		Nodes:        enroll.Archived(a.Settings),

@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/stream"
 )
 
@@ -41,6 +42,9 @@ func (c *Keeper) Manages(address string) bool { return c.Trust.NameAt(address) !
 
 // Keys implements admin.Credentials.
 func (c *Keeper) Keys() map[string]follow.Keys { return c.Trust.Keys() }
+
+// Known implements admin.Credentials.
+func (c *Keeper) Known() []archive.Server { return c.Trust.Known() }
 
 // Rotate implements admin.Credentials.
 func (c *Keeper) Rotate(ctx context.Context, password string) error {

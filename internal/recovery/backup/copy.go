@@ -66,6 +66,15 @@ func inheritedOf(variables map[string]string) map[string]string {
 	return options
 }
 
+// runCopy verifies the donor again, and then calls run. CLONE and mariadb-backup log in by themselves, and know no
+// pinned keys.
+func (c *creation) runCopy(ctx context.Context, d *donor, run func() error) error {
+	if err := mysqlctl.Patiently(c.Dialer).Verify(ctx, d.Server); err != nil {
+		return err
+	}
+	return c.watchCopy(d, run)
+}
+
 // watchCopy calls run, and shows meanwhile how the copy grows.
 func (c *creation) watchCopy(d *donor, run func() error) error {
 	step, all := "copying "+d.Name, max(d.files.Bytes, 1)
@@ -154,7 +163,7 @@ func (c *creation) clone(ctx context.Context, d *donor) (err error) {
 	if d.tls {
 		sql += " REQUIRE SSL"
 	}
-	return c.watchCopy(d, func() error {
+	return c.runCopy(ctx, d, func() error {
 		return s.On(ctx, func(conn mysqlctl.Conn) error {
 			_, err := conn.Exec(ctx, sql)
 			return err
@@ -199,7 +208,7 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 	if err != nil {
 		return err
 	}
-	if err := c.watchCopy(d, copyIt); err != nil {
+	if err := c.runCopy(ctx, d, copyIt); err != nil {
 		return err
 	}
 	c.Progress("preparing the copy", "", 0, 0)

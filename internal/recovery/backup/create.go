@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/recovery/backup/scratch"
@@ -25,6 +26,8 @@ import (
 type CreateConfig struct {
 	// From are the servers of which one is copied. If that fails, the next best one is.
 	From []mysqlctl.Server
+	// Dialer verifies these servers, and logs in. It may be nil.
+	Dialer *dialer.Dialer
 	// FromDir is a copy of a data directory, which is changed. Options are the variables that it needs.
 	FromDir string
 	Options map[string]string

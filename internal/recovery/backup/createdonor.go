@@ -78,7 +78,7 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		c.Progress("checking "+s.Name, "", 0, 0)
 		d := &donor{Server: s}
 		all = append(all, d)
-		err := mysqlctl.Patiently(nil).On(ctx, s, func(conn mysqlctl.Conn) error { return c.look(ctx, conn, d) })
+		err := mysqlctl.Patiently(c.Dialer).On(ctx, s, func(conn mysqlctl.Conn) error { return c.look(ctx, conn, d) })
 		if slices.Contains(c.failed, s.Name) { // only its time zone still counts
 			continue
 		}

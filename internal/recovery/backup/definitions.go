@@ -21,7 +21,7 @@ func (c *creation) compareTables(ctx context.Context, d *donor, all []*donor) {
 		return
 	}
 	c.Progress("comparing the tables of "+d.Name+" and "+all[i].Name, "", 0, 0)
-	missing := mysqlctl.Patiently(nil).MissingAt(ctx, all[i].Server, d.Server, definitionsTime)
+	missing := mysqlctl.Patiently(c.Dialer).MissingAt(ctx, all[i].Server, d.Server, definitionsTime)
 	for _, f := range health.OfDefinitions("NAME", missing, nil) {
 		if f.Unknown {
 			c.Progress(d.Name+": "+f.Text, "", 0, 0)

@@ -32,6 +32,8 @@ func reasonOf(err error) string {
 		return own.reason
 	case errors.As(err, &found):
 		return "it has the finding " + found.Findings[0].ID
+	case errors.Is(err, wire.ErrUntrusted):
+		return "it has not proven who it is by its TLS key"
 	case wire.LoginDenied(err):
 		return "it has denied the login"
 	case errors.Is(err, restore.ErrUnarchived):

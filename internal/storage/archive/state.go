@@ -55,6 +55,22 @@ type State struct {
 	Final bool `json:"final,omitempty"`
 	// Copy is the object in histories/ with the same histories and imports, if there are any.
 	Copy string `json:"copy,omitempty"`
+	// Servers are the managed servers and the source. They are stored from data format 12 on.
+	Servers []Server `json:"servers,omitempty"`
+}
+
+// Server says how a MySQL server of the cluster proves who it is. It has no secrets.
+type Server struct {
+	// Name is "" for a source that is not managed.
+	Name    string `json:"name,omitempty"`
+	Address string `json:"address"`
+	// Key and NextKey are the fingerprints of the public keys that the server may show.
+	Key     string `json:"key,omitempty"`
+	NextKey string `json:"next_key,omitempty"`
+	// CA has the certificates (PEM) that may sign any other key. With VerifyHost, the certificate must also be
+	// issued for the host in Address.
+	CA         string `json:"ca,omitempty"`
+	VerifyHost bool   `json:"verify_host,omitempty"`
 }
 
 // Histories returns the histories of the binlog.

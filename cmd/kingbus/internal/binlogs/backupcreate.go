@@ -15,9 +15,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/admin/check"
 	"kingbus/internal/admin/enroll"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/trust"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/node"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/scratch"
@@ -55,6 +59,8 @@ server's programs in the same version, and disk space for one copy.
 Name all your servers in --from, so that the same command still works after a failover. It
 copies the first suitable replica, and the source (primary) only if there is none.
 "kingbus server prepare --backup-password-file" creates the account with which it logs in.
+The archive has the TLS keys of the managed servers. A server with a different key gets no
+password, and the command goes on with the next one.
 
 A server that is not managed, is not the source and does not replicate may be a staging server.
 The command warns about it, and restores prefer other backups.
@@ -90,6 +96,7 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 	flags.StringVar(&r.passwordFile, "password-file", "",
 		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
 	flags.StringVar(&r.login.CA, "ssl-ca", "", "`FILE` with the CA certificates (PEM) of the servers")
+	cli.AcceptKeyFlag(cmd)
 	flags.BoolVar(&r.unencrypted, "unencrypted", false, "allow an archive without encryption")
 	flags.IntVar(&r.cfg.History, "history", 0, "`NUMBER` of the binlog's history, as kingbus status lists them. A "+
 		"reset or restore of the source begins a new one. Needed only if the copy's GTIDs do not show it")
@@ -263,7 +270,25 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 	if r.resume {
 		return backup.Resume(ctx, upload, r.cfg)
 	}
+	guard, err := r.guard(ctx, to)
+	if err != nil {
+		return m, err
+	}
+	r.cfg.Dialer = &dialer.Dialer{Policy: guard.Policy}
+	defer r.cfg.Dialer.Close()
 	return backup.Create(ctx, upload, r.cfg)
+}
+
+// guard returns what the archive knows about the servers. It warns if the archive is too old for that.
+func (r *backupCreation) guard(ctx context.Context, to *archive.Archive) (guard *trust.Guard, _ error) {
+	if len(r.cfg.From) == 0 {
+		return guard, nil
+	}
+	if state, err := to.State(ctx); err == nil && state.Format < formats.ArchivedServers && r.login.CA == "" {
+		f := check.ArchiveLacksKeys()
+		r.cfg.Warn(f.Text + ": " + f.Next + " [" + f.ID + "]")
+	}
+	return trust.ArchiveGuard(ctx, to)
 }
 
 // bandwidth is a flag in bytes per second. 0 sets no limit.

@@ -64,6 +64,7 @@ func addRestoreFlags(cmd *cobra.Command, p cli.Process) *restoreFlags {
 		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
 	flags.StringVar(&on.CA, "ssl-ca", "",
 		"file with the CA certificates (PEM) that may sign the server's certificate; it must exist on the node")
+	cli.AcceptKeyFlag(cmd)
 	flags.StringVar(&f.backupGTIDs, "backup-gtids", "", "the GTIDs in the backup: its file xtrabackup_binlog_info, "+
 		"@.json or metadata, or a dump; a GTID set; or \"server\" to confirm the server's gtid_executed")
 	flags.StringArrayVar(&f.skip, "skip-gtid", nil, "leave this transaction or GTID set out of the replay; can be "+
@@ -123,6 +124,7 @@ func (f *restoreFlags) runReplay(cmd *cobra.Command, plan api.PlanRestore) error
 	if r.on.Host, r.on.Port, err = input.Server(f.server, 3306); err != nil {
 		return cli.UsageError("the server: %w", err)
 	}
+	r.on.AcceptKeys = cmd.Flag(cli.AcceptKey).Value.String()
 	direct, err := f.fromArchive.check(cmd, plan)
 	if err == nil && !direct {
 		err = r.useNode(f.ask)

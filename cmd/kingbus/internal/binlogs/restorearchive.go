@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/node"
 	"kingbus/internal/recovery/restore"
@@ -79,7 +80,13 @@ func (a *archiveRestore) check(cmd *cobra.Command, plan api.PlanRestore) (direct
 
 // run restores a server from the archive. With dry, it only prints the plan.
 func (a *archiveRestore) run(ctx context.Context, r *restoring, plan api.PlanRestore, dry bool) error {
-	from, err := a.open(ctx, r)
+	guard, err := cli.ArchiveGuard(ctx, r.p, a.settings.URL)
+	if err != nil {
+		return err
+	}
+	d := &dialer.Dialer{Policy: guard.Policy}
+	defer d.Close()
+	from, err := a.open(ctx, r, d)
 	if err != nil {
 		return err
 	}
@@ -109,11 +116,12 @@ func (a *archiveRestore) config() (cfg standalone.Config, err error) {
 	return cfg, nil
 }
 
-func (a *archiveRestore) open(ctx context.Context, r *restoring) (*standalone.Restore, error) {
+func (a *archiveRestore) open(ctx context.Context, r *restoring, d *dialer.Dialer) (*standalone.Restore, error) {
 	cfg, err := a.config()
 	if err != nil {
 		return nil, err
 	}
+	cfg.Dialer = d
 	cfg.Server = mysqlctl.Server{
 		Name: r.address(), Host: r.on.Host, Port: r.on.Port, User: r.on.User, Password: r.on.Password, CA: r.on.CA,
 	}

@@ -139,8 +139,8 @@ func restoreTableCommand(p cli.Process) *cobra.Command {
 		"user":   "an administrator of the source",
 		"ssl-ca": "file with the CA certificates (PEM) that may sign the source's certificate",
 	}, append([]string{
-		"as", "exclude", "yes", "user", "password-file", "server", "ssl-ca", "backup", "work-dir", "full-replay",
-		"from-dir", "in-place", "confirm-clone", "variable", "wait", "mysqld", "run-as",
+		"as", "exclude", "yes", "user", "password-file", "server", "ssl-ca", cli.AcceptKey, "backup", "work-dir",
+		"full-replay", "from-dir", "in-place", "confirm-clone", "variable", "wait", "mysqld", "run-as",
 	}, cli.AskSettings...)...)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f.tables.names = args
@@ -165,8 +165,9 @@ func restoreReplayCommand(p cli.Process) *cobra.Command {
 	keepRestoreFlags(cmd, map[string]string{
 		"to":      toHelp,
 		"archive": "read this archive, without a node: s3://BUCKET/PREFIX?region=NAME or file:///DIR",
-	}, append([]string{"user", "password-file", "backup-gtids", "ssl-ca", "replicate-from", "mysql-listen"},
-		cli.AskSettings...)...)
+	}, append([]string{
+		"user", "password-file", "backup-gtids", "ssl-ca", cli.AcceptKey, "replicate-from", "mysql-listen",
+	}, cli.AskSettings...)...)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f.server = args[0]
 		return f.run(cmd, onSpareServer)

@@ -129,7 +129,8 @@ func (b *backupRestore) momentText() string {
 // run restores into a directory.
 func (b *backupRestore) run(cmd *cobra.Command) error {
 	err := refuseFlags(cmd, "cannot be used with --into, which runs a server of its own in that directory",
-		"server", "user", "password-file", "ssl-ca", "backup-gtids", "replicate-from", "mysql-listen", "work-dir",
+		"server", "user", "password-file", "ssl-ca", cli.AcceptKey, "backup-gtids", "replicate-from", "mysql-listen",
+		"work-dir",
 		"from-dir")
 	switch {
 	case err != nil:
@@ -167,8 +168,8 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 	return cli.WithCode(cli.ExitFailed, errors.Join(backup.OrAlone(err), from.Close()))
 }
 
-// open opens the archive that the flags, the environment or the settings file name.
-func (b *backupRestore) open(ctx context.Context, cmd *cobra.Command) (*backup.Archive, error) {
+// archiveSettings returns the archive of the flags, the environment or the settings file.
+func (b *backupRestore) archiveSettings(cmd *cobra.Command) (config.Archive, error) {
 	p := b.out.Process
 	in := config.Input{
 		Flags: map[string]string{}, Environ: p.Environ, File: cmd.Flag("config").Value.String(), Fallback: p.Settings,
@@ -178,7 +179,13 @@ func (b *backupRestore) open(ctx context.Context, cmd *cobra.Command) (*backup.A
 			in.Flags[name] = f.Value.String()
 		}
 	}
-	settings, err := namedArchive(cli.LoadSettings(cmd, p, in, true))
+	return namedArchive(cli.LoadSettings(cmd, p, in, true))
+}
+
+// open opens the archive that the flags, the environment or the settings file name.
+func (b *backupRestore) open(ctx context.Context, cmd *cobra.Command) (*backup.Archive, error) {
+	p := b.out.Process
+	settings, err := b.archiveSettings(cmd)
 	if err != nil {
 		return nil, err
 	}

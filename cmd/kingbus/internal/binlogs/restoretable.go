@@ -79,7 +79,7 @@ func (t *tableRestore) run(cmd *cobra.Command, server, passwordFile string) (err
 		return cli.WithCode(cli.ExitUsage, err)
 	}
 	defer t.dialer.Close()
-	if err := t.findSource(cmd.Context(), server); err != nil {
+	if err := t.findSource(cmd, server); err != nil {
 		return err
 	}
 	if t.source.Password, err = cli.ReadSecret(t.out.Process, passwordFile); err != nil {
@@ -117,10 +117,10 @@ func (t *tableRestore) checkFlags(cmd *cobra.Command) (err error) {
 		"into", "start", "replica", "backup-gtids", "replicate-from", "mysql-listen")
 }
 
-// findSource takes the source from --server, or else from a node.
-func (t *tableRestore) findSource(ctx context.Context, address string) (err error) {
+// findSource takes the source from --server, or else from a node. That node, or else the archive, knows its key.
+func (t *tableRestore) findSource(cmd *cobra.Command, address string) (err error) {
 	if address == "" {
-		if address, err = t.askForSource(ctx); err != nil {
+		if address, err = t.askForSource(cmd.Context()); err != nil {
 			return cli.WithCode(cli.ExitFailed, fmt.Errorf("%w. Without a node, name the source with --server", err))
 		}
 	}
@@ -129,7 +129,16 @@ func (t *tableRestore) findSource(ctx context.Context, address string) (err erro
 		return cli.UsageError("--server: %w", err)
 	}
 	t.source.Name, t.result.Server = t.source.Address(), t.source.Address()
-	return nil
+	if t.dialer.Policy != nil {
+		return nil
+	}
+	settings, err := t.archiveSettings(cmd)
+	if err != nil {
+		return err
+	}
+	guard, err := cli.ArchiveGuard(cmd.Context(), t.out.Process, settings.URL)
+	t.dialer.Policy = guard.Policy
+	return cli.WithCode(cli.ExitFailed, err)
 }
 
 func (t *tableRestore) askForSource(ctx context.Context) (address string, _ error) {
@@ -151,7 +160,7 @@ func (t *tableRestore) askForSource(ctx context.Context) (address string, _ erro
 		}
 		return servers, err
 	}
-	t.dialer.Policy, err = c.ClusterPolicy(ctx, nil)
+	t.dialer.Policy, err = c.ClusterPolicy(ctx)
 	return st.Source.Address, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
+	"kingbus/internal/failover/trust"
 	"kingbus/internal/mysql/optionfile"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/recovery/restore/standalone"
@@ -71,6 +73,7 @@ func originFlags(cmd *cobra.Command, p cli.Process, userHelp string) *binlogOrig
 	flags.StringVar(&o.passwordFile, "password-file", "",
 		"file with the password of --user, \"-\" for standard input, \"\" to be asked for it")
 	flags.StringVar(&o.server.CA, "ssl-ca", "", "file with the CA certificates (PEM) for --server")
+	cli.AcceptKeyFlag(cmd)
 	flags.StringVar(&o.places.File, "defaults-file", "", "without a node: the option `FILE` with the server and "+
 		"the credentials, instead of the usual ones")
 	flags.StringVar(&o.places.LoginPath, "login-path", "", "without a node: the `NAME` of a login of "+
@@ -116,6 +119,8 @@ func (o *binlogOrigin) reader() (r binlogReader, err error) {
 		return nil, cli.UsageError("--password-file needs --user")
 	case o.given("ssl-ca") && !o.hasServer():
 		return nil, cli.UsageError("--ssl-ca needs --server")
+	case o.given(cli.AcceptKey) && !o.hasServer():
+		return nil, cli.UsageError("--accept-key needs --server")
 	case o.noDefaults && o.given("defaults-file", "login-path"):
 		return nil, cli.UsageError("--no-defaults cannot be used with --defaults-file or --login-path")
 	case (o.given("archive", "archive-identity-file") || o.acceptEnd) && o.archive.URL == "":
@@ -133,8 +138,7 @@ func (o *binlogOrigin) reader() (r binlogReader, err error) {
 	if err != nil {
 		return nil, err
 	}
-	o.unset = c.Local.Admin.URL == "" &&
-		!slices.ContainsFunc(c.Local.Given(), func(g config.Given) bool { return g.Origin != config.OriginDefault })
+	o.unset = c.IsUnset()
 	if o.server.User != "" {
 		o.server.Password, err = cli.ReadSecret(o.p, o.passwordFile)
 	}
@@ -148,13 +152,22 @@ func (o *binlogOrigin) logIn() (err error) {
 			return cli.UsageError("--%s is empty", name)
 		}
 	}
+	// A socket needs no Guard, and so does not wait for a node that is down.
+	guard := sync.OnceValues(o.guard)
 	l := login{
 		p: o.p, places: o.places, flags: o.server, hasPassword: o.given("password-file"),
 		password: func() (string, error) {
 			o.askedPassword = true
 			return cli.ReadSecret(o.p, o.passwordFile)
 		},
-		try: func(s local.Server) error { return s.Try(o.cmd.Context()) },
+		try: func(s local.Server) (err error) {
+			if s.Network == "tcp" {
+				if s.Guard, err = guard(); err != nil {
+					return err
+				}
+			}
+			return s.Try(o.cmd.Context())
+		},
 	}
 	l.flags.Address = o.cmd.Flag("server").Value.String()
 	// A script that names the whole login must not depend on the files of its machine.
@@ -162,6 +175,9 @@ func (o *binlogOrigin) logIn() (err error) {
 		l.places = optionfile.Places{}
 	}
 	o.server, err = l.find()
+	if err == nil && o.server.Network == "tcp" {
+		o.server.Guard, err = guard()
+	}
 	if err == nil || cli.HasExitCode(err) {
 		return err
 	}
@@ -170,6 +186,14 @@ func (o *binlogOrigin) logIn() (err error) {
 		text += ". The option files have settings for TLS: --no-defaults ignores them"
 	}
 	return errors.New(text)
+}
+
+// guard returns what --archive, or else the cluster of this machine, knows about the servers.
+func (o *binlogOrigin) guard() (*trust.Guard, error) {
+	if o.archive.URL != "" {
+		return cli.ArchiveGuard(o.cmd.Context(), o.p, o.archive.URL)
+	}
+	return cli.LocalGuard(o.cmd.Context(), o.p, o.ask), nil
 }
 
 // orWithoutNode adds the way without a node to the error that none runs.
@@ -203,8 +227,8 @@ func (o *binlogOrigin) searchCommand() string {
 
 // commandLine returns some words, followed by the flags that lead to this binlog.
 func (o *binlogOrigin) commandLine(words ...string) string {
-	for _, name := range append([]string{"server", "user", "password-file", "ssl-ca", "defaults-file", "login-path",
-		"archive", "archive-identity-file", "config", cli.InstanceFlag}, cli.AskSettings...) {
+	for _, name := range append([]string{"server", "user", "password-file", "ssl-ca", cli.AcceptKey, "defaults-file",
+		"login-path", "archive", "archive-identity-file", "config", cli.InstanceFlag}, cli.AskSettings...) {
 		if o.given(name) {
 			words = append(words, "--"+name, o.cmd.Flag(name).Value.String())
 		}

@@ -9,9 +9,7 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/remote"
-	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health/verdict"
-	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/settings/config"
 )
 
@@ -51,11 +49,6 @@ func WorkError(work string, err error) error {
 
 // DefaultAdminPort is the port of the HTTP API.
 const DefaultAdminPort = 8307
-
-// ClusterPolicy returns the policy for the servers of a running cluster.
-func (c *Client) ClusterPolicy(ctx context.Context, managed []mysqlctl.Server) (dialer.Policy, error) {
-	return c.Cluster().Policy(ctx, c.Local.Source.TLSFiles.CA, managed)
-}
 
 // FailoverVerdict returns whether kingbus would fail over, or zero if the node does not answer.
 func (c *Client) FailoverVerdict(ctx context.Context) verdict.Failover {

@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/health/severity"
 	"kingbus/internal/health/verdict"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -84,6 +85,7 @@ func checkCommand(p cli.Process) *cobra.Command {
 	password := flags.String("password-file", "",
 		"with SOURCE: `FILE` with the password of --user, \"-\" for standard input; default: ask")
 	flags.StringVar(&login.CA, "ssl-ca", "", "with SOURCE: `FILE` with the CA certificates (PEM) of the servers")
+	cli.AcceptKeyFlag(cmd)
 	strict := cli.StrictFlag(cmd, "a warning is not accepted, or the cluster has no backup for a recovery")
 	out, ask := cli.JSONFlag(cmd, p), cli.AskFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -94,10 +96,15 @@ func checkCommand(p cli.Process) *cobra.Command {
 		var report check.Report
 		switch {
 		case len(args) > 0:
-			report, err = checkServers(cmd.Context(), p, args, login, *password)
+			d := &dialer.Dialer{Policy: cli.LocalGuard(cmd.Context(), p, ask).Policy}
+			defer d.Close()
+			report, err = checkServers(cmd.Context(), p, mysqlctl.Network(nil).Through(d), args, login, *password)
 		case slices.ContainsFunc([]string{"user", "password-file", "ssl-ca"}, flags.Changed):
 			err = cli.UsageError("--user, --password-file and --ssl-ca need the address of a MySQL server; " +
 				"a node has its own accounts")
+		case flags.Changed(cli.AcceptKey):
+			err = cli.UsageError("--accept-key needs the address of a MySQL server; for the nodes, use " +
+				"`kingbus server change NAME --accept-key`")
 		default:
 			report, err = checkCluster(cmd.Context(), ask)
 		}
@@ -165,7 +172,8 @@ func checkCluster(ctx context.Context, ask func() (*cli.Client, error)) (r check
 
 // checkServers checks MySQL servers without a node. The first one is the source.
 func checkServers(
-	ctx context.Context, p cli.Process, addresses []string, login mysqlctl.Server, passwordFile string,
+	ctx context.Context, p cli.Process, dial mysqlctl.Dialer, addresses []string, login mysqlctl.Server,
+	passwordFile string,
 ) (r check.Report, err error) {
 	var targets []check.Target
 	for _, address := range addresses {
@@ -178,7 +186,7 @@ func checkServers(
 			Server: check.Server{Name: s.Name, Address: s.Name},
 			On: func(ctx context.Context, do func(mysqlctl.Conn) error) error {
 				s.Password = login.Password
-				return mysqlctl.On(ctx, s, do)
+				return dial.On(ctx, s, do)
 			},
 		})
 	}

@@ -86,6 +86,7 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 	flags.StringVar(&r.passwordFile, "password-file", "",
 		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
 	flags.StringVar(&r.login.CA, "ssl-ca", "", "`FILE` with the CA certificates (PEM) of the servers")
+	cli.AcceptKeyFlag(cmd)
 	flags.StringArrayVar(&r.tables, "table", nil,
 		"compare only these tables: `SCHEMA.TABLE` or TABLE, with * and ? as wildcards; can be repeated")
 	flags.StringArrayVar(&r.exclude, "exclude", nil, "leave out these tables: `SCHEMA.TABLE`, as for --table")
@@ -178,12 +179,8 @@ func (r *comparing) run(ctx context.Context, args []string) (out Compared, err e
 	if r.login.Password, err = cli.ReadSecret(r.p, r.passwordFile); err != nil {
 		return out, err
 	}
-	managed := make([]mysqlctl.Server, len(listed))
-	for i, l := range listed {
-		managed[i] = l.Server
-	}
 	d := &dialer.Dialer{}
-	if d.Policy, err = r.c.ClusterPolicy(ctx, managed); err != nil {
+	if d.Policy, err = r.c.ClusterPolicy(ctx); err != nil {
 		return out, err
 	}
 	defer d.Close()

@@ -120,6 +120,7 @@ func (r *preparation) adminFlags(cmd *cobra.Command) {
 	flags.StringVar(&r.passwordFile, "password-file", "",
 		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
 	flags.StringVar(&r.admin.CA, "ssl-ca", "", "`FILE` on each node with the CA certificates (PEM) of the servers")
+	cli.AcceptKeyFlag(cmd)
 	flags.BoolVar(&r.yes, "yes", false, "run the steps without asking")
 	cli.StrictFlag(cmd, cli.WorkLeft)
 }
@@ -140,7 +141,7 @@ func (r *preparation) setUp(ctx context.Context, ask func() (*cli.Client, error)
 		managed, err = r.opts.Cluster.Managed(ctx)
 	}
 	if err == nil {
-		r.dialer.Policy, err = c.ClusterPolicy(ctx, managed)
+		r.dialer.Policy, err = c.ClusterPolicy(ctx)
 	}
 	if err != nil && !r.dry {
 		return err

@@ -75,10 +75,8 @@ func (r *preparation) members(ctx context.Context, c *cli.Client, args []string)
 		}
 		m.More = append(m.More, s)
 	}
-	managed, err := m.Cluster.Managed(ctx)
-	if err == nil {
-		r.dialer.Policy, err = c.ClusterPolicy(ctx, managed)
-	}
+	var err error
+	r.dialer.Policy, err = c.ClusterPolicy(ctx)
 	if err == nil {
 		m.Admin.Password, err = cli.ReadSecret(r.p, r.passwordFile)
 	}

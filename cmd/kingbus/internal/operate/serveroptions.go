@@ -62,6 +62,7 @@ func serverOptionsCommand(p cli.Process) *cobra.Command {
 	flags.StringVar(&r.passwordFile, "password-file", "",
 		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
 	flags.StringVar(&r.login.CA, "ssl-ca", "", "`FILE` with the CA certificates (PEM) of the source")
+	cli.AcceptKeyFlag(cmd)
 	flags.BoolVar(&r.secrets, "show-secrets", false,
 		"also print the values that can contain a secret: init_connect, and the passwords of plugins")
 	flags.StringVar(&r.unit, "unit", "", "with --all: systemd `UNIT` of the server; default: mariadb, mysql or mysqld")
@@ -159,7 +160,7 @@ func (r optionsRun) overNetwork(
 	if err != nil {
 		return err
 	}
-	address, policy, err := sourceToRead(ctx, c, args)
+	address, policy, err := sourceToRead(ctx, r.p, c, args)
 	if err != nil {
 		return err
 	}
@@ -184,11 +185,11 @@ func (r optionsRun) overNetwork(
 }
 
 // sourceToRead returns the address in args, or else that of the source. The policy verifies it as the cluster does.
-func sourceToRead(ctx context.Context, c *cli.Client, args []string) (string, dialer.Policy, error) {
+func sourceToRead(ctx context.Context, p cli.Process, c *cli.Client, args []string) (string, dialer.Policy, error) {
 	source, err := api.OpGetSource.Call(ctx, c.Client)
 	switch {
 	case errors.Is(err, api.ErrNoNode) && len(args) > 0:
-		return args[0], dialer.Stranger, nil
+		return args[0], cli.LocalGuard(ctx, p, func() (*cli.Client, error) { return c, nil }).Policy, nil
 	case errors.Is(err, api.ErrNoNode):
 		return "", nil, fmt.Errorf("%w. To work without a node, run `kingbus server options HOST`", err)
 	case err != nil:
@@ -199,10 +200,6 @@ func sourceToRead(ctx context.Context, c *cli.Client, args []string) (string, di
 	default:
 		args = []string{source.Link.Address}
 	}
-	managed, err := c.Cluster().Managed(ctx)
-	if err != nil {
-		return "", nil, err
-	}
-	policy, err := c.ClusterPolicy(ctx, managed)
+	policy, err := c.ClusterPolicy(ctx)
 	return args[0], policy, err
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/replication/source"
@@ -33,6 +34,8 @@ type Config struct {
 	Archive func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error)
 	// Server is the server that is restored.
 	Server mysqlctl.Server
+	// Dialer logs in at that server. It may be nil.
+	Dialer *dialer.Dialer
 	// Listen is the address at which the server connects to this process. "" means a free port at
 	// the address from which this machine reaches the server.
 	Listen string
@@ -96,6 +99,7 @@ func (b *Binlog) Restorer() *restore.Restorer {
 		Managed:   func() ([]mysqlctl.Server, error) { return nil, nil },
 		Followed:  func() string { return "" },
 		Vouch:     b.vouch,
+		Dialer:    b.cfg.Dialer,
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"kingbus/internal/failover/trust"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
@@ -28,20 +29,22 @@ type Server struct {
 	TLS     wire.TLSFiles
 	// PasswordProof is that of wire.ClientConfig.
 	PasswordProof bool
+	// Guard refuses a managed server with a different key. It is nil for a socket, and without a cluster.
+	Guard *trust.Guard
 }
 
 // answerTime limits each wait for the server.
 const answerTime = time.Minute
 
 func (s *Server) dial(ctx context.Context) (*wire.Client, error) {
-	var direct *dialer.Dialer // a command ends when a login hangs
+	direct := &dialer.Dialer{Policy: s.Guard.Policy}
+	defer direct.Close()
 	if s.TLSMode != wire.TLSPreferred || s.TLS != (wire.TLSFiles{}) {
 		cfg, err := wire.LoadClientTLS(s.TLS)
 		if err != nil {
 			return nil, err
 		}
-		direct = &dialer.Dialer{Policy: dialer.Always(dialer.Trust{Mode: s.TLSMode, TLS: cfg})}
-		defer direct.Close()
+		direct.Policy = dialer.Always(s.Guard.Add(s.Address, dialer.Trust{Mode: s.TLSMode, TLS: cfg}))
 	}
 	return direct.DialFor(ctx, dialer.Target{Purpose: dialer.Visit, CA: s.CA}, wire.ClientConfig{
 		Network: s.Network, Address: s.Address, User: s.User, Password: []byte(s.Password),

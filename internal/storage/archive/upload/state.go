@@ -80,6 +80,9 @@ func (t *term) storeState(ctx context.Context) error {
 	state.Unlogged = t.state.unlogged
 	state.Format, state.Oldest = st.Node.Format, t.oldestKept(st)
 	state.BackupOverdue, state.Final = t.Overdue(), t.isFinal(st)
+	if t.Servers != nil && state.Format >= formats.ArchivedServers {
+		state.Servers = t.Servers()
+	}
 	text := string(meta.Encode(state))
 	if state.Ends = t.archivedEnds(st); !slices.Equal(state.Ends, t.state.seen) {
 		t.state.seen, t.state.seenAt = state.Ends, now

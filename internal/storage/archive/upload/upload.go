@@ -58,6 +58,8 @@ type Config struct {
 	CurrentUntil func(time.Time) time.Time
 	// Left reports whether the binlog ends on purpose. It may be nil.
 	Left func() bool
+	// Servers returns archive.State.Servers. It may be nil.
+	Servers func() []archive.Server
 	// Peers returns the other nodes of the cluster. It may be nil.
 	Peers func() []Peer
 	// Protecting is formats.Protecting for the protections whose use the settings do not show. It may be nil.
