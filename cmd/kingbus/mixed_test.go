@@ -41,11 +41,13 @@ func harmless() map[string][]string {
 			"switchover",
 			"failover",
 		},
-		"changes only the memory of one node":     {"console", "replica kill"},
-		"is refused while there is a majority":    {"source emergency"},
-		"runs a node, which TestUpgrade covers":   {"serve"},
-		"selects the node to connect to":          connection,
-		"needs a cluster from init, new in 0.4.0": {"init", "join", "node token", "node certificate"},
+		"changes only the memory of one node":   {"console", "replica kill"},
+		"is refused while there is a majority":  {"source emergency"},
+		"runs a node, which TestUpgrade covers": {"serve"},
+		"selects the node to connect to":        connection,
+		"needs a cluster from init, new in 0.4.0": {
+			"init", "join", "node token", "node certificate", "server change --cluster-ca",
+		},
 		"restores without a node": {
 			"--archive",
 			"--archive-end", "--accept-archive-end", "--store-wait",
@@ -53,7 +55,10 @@ func harmless() map[string][]string {
 			"--mysql-listen",
 			"--unlogged-gtids", "restore into", "restore table",
 		},
-		"only verifies a server":  {"server compare --ssl-ca"},
+		"only verifies a server": {
+			"server compare --ssl-ca", "server compare --accept-key", "server rotate-password --accept-key",
+			"restore --accept-key", "restore replay --accept-key",
+		},
 		"only asks systemd":       {"server handover --unit"},
 		"changes only the output": {"--help", "--json", "--strict"},
 		"only reads, as TestDryRun shows": {

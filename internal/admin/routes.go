@@ -100,6 +100,8 @@ func (s *Server) serverRoutes() []route {
 		serveExchange(s, api.OpRecordComparison, s.recordComparison),
 		serveExchange(s, api.OpHandOver, s.handOver),
 		serveChange(s, api.OpChangeServer, s.changeServer),
+		serveRead(s, api.OpGetReplicaCA, s.clusterCA),
+		serveChange(s, api.OpPutCAFile, s.putCAFile),
 		s.serveNamed(api.OpRemoveServer, "remove the server %s from the managed servers", s.cfg.Servers.Remove),
 		serveExchange(s, api.OpPlanRestore, s.planRestore),
 		serveExchange(s, api.OpRestoreServer, s.restore),

@@ -50,6 +50,7 @@ type Config struct {
 	Follow Follow
 	// Logins may be nil.
 	Logins  Credentials
+	CA      ClusterCA
 	Servers Servers
 	// Inspect asks the source and the managed servers what they lack. It may be nil.
 	Inspect func(context.Context) (check.Servers, error)

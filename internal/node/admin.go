@@ -65,6 +65,7 @@ func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
 		Users:       n.users,
 		Follow:      n.follow,
 		Logins:      n.credentials,
+		CA:          n.ca,
 		NewHistory:  n.planner().Begin,
 		Emergency:   n.port.Emergency.Begin,
 		Notifier:    a.notifier,

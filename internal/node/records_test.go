@@ -7,7 +7,9 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/formats"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/semirole"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/node/archiving"
@@ -44,6 +46,8 @@ func TestRecords(t *testing.T) {
 	formattest.Check[map[string]binlog.Position](t, formats.Report, "replicas")
 	formattest.Check[*linkstatus.Report](t, formats.Report, "link")
 	formattest.Check[*mysqlctl.Node](t, formats.Report, "address")
+	formattest.Check[*fleet.NodeCA](t, formats.Report, "ca")
+	formattest.Check[roster.CAFiles](t, formats.Setting, roster.CAFilesKey)
 	formattest.Check[map[string]slot.Report](t, formats.Report, "slots")
 	formattest.Check[*archiving.Report](t, formats.Report, "archive")
 	formattest.Check[*check.Encryption](t, formats.Report, "encryption")

@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/base/keys"
 	"kingbus/internal/mysql/sql"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/node/certificates"
 	"kingbus/internal/node/consoles"
 	"kingbus/internal/replication/server"
 	"kingbus/internal/settings/account"
@@ -41,11 +42,11 @@ func (n *Node) buildServer() error {
 	}
 	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{material.Server}}
 	if n.cfg.TLS.Cert != "" {
-		if tlsConfig, err = n.certificates.ServerTLS(n.cfg.TLS, "replicas"); err != nil {
+		if tlsConfig, err = n.certificates.ServerTLS(n.cfg.TLS, certificates.ToReplicas); err != nil {
 			return err
 		}
 	}
-	n.certificates.Show("replicas", tlsConfig)
+	n.certificates.Show(certificates.ToReplicas, tlsConfig)
 	n.reads = n.newReads()
 	hostname, _ := os.Hostname() // used only for @@hostname
 	n.server, err = server.New(server.Config{

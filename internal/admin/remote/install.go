@@ -4,13 +4,30 @@ import (
 	"context"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/install"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/follow"
 )
 
 // Servers implements install.Cluster.
 func (c Cluster) Servers(ctx context.Context) ([]fleet.Listed, error) {
 	return api.OpListServers.Call(ctx, c.Client)
+}
+
+// CA implements install.Cluster.
+func (c Cluster) CA(ctx context.Context) (install.ClusterCA, error) {
+	st, err := api.OpGetStatus.Call(ctx, c.Client)
+	if err != nil || st.Cluster.Format < formats.CAFiles { // an older node lacks the operation
+		return install.ClusterCA{}, err
+	}
+	return api.OpGetReplicaCA.Call(ctx, c.Client)
+}
+
+// PutCAFile implements install.Cluster.
+func (c Cluster) PutCAFile(ctx context.Context, f roster.CAFile) error {
+	return api.OpPutCAFile.Call(ctx, c.Client, f)
 }
 
 // AnnounceKey implements install.Cluster.

@@ -29,6 +29,8 @@ type Fleet struct {
 	BeforeEnd BeforeEnd
 	// Suspected returns what backups have found against the server with a UUID. It must not wait. Optional.
 	Suspected func(uuid string) health.Suspicion
+	// NodeCAs returns the last report of each node by its name, or nil for one that has not reported. Optional.
+	NodeCAs func() map[string]*NodeCA
 	// Filters has the binlog filter that a leader has read from the source. Optional.
 	Filters *source.Filters
 	Lag     *Lag

@@ -36,6 +36,9 @@ func (p *plan) apply(ctx context.Context) error {
 		{p.restartsServer(), "restart " + p.Unit, p.restartServer},
 		{handoverLast, "", p.installHandover},
 		{true, "", func(context.Context) error { return p.write(p.settings) }},
+		{p.caFile.Path != "", tellCAAction, func(ctx context.Context) error {
+			return p.Cluster.PutCAFile(ctx, p.caFile)
+		}},
 		{p.restartsNode(), "", p.restartNode},
 	} {
 		if !step.applies {

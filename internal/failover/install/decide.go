@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/base/machine"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/service"
@@ -47,6 +48,8 @@ type plan struct {
 	waits                                bool
 	announces, setsRelay, startsHandover bool
 	obstacles                            []error
+	// caFile is zero unless the cluster has to be told of it.
+	caFile roster.CAFile
 }
 
 func randomID() uint32 { return 100_000 + rand.Uint32N(math.MaxInt32-100_000) }
@@ -69,6 +72,7 @@ func decide(f facts) *plan {
 	p.planStart()
 	p.planHandover()
 	p.planMemory()
+	p.planCA()
 	p.planActions()
 	p.out.Changed = len(p.out.Files)+len(p.out.Actions) > 0
 	return p

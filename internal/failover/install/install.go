@@ -1,5 +1,6 @@
-// Package install sets the machine of a MySQL or MariaDB server up: option files, a certificate, the handover, and
-// the memory limit of the local node. It does what needs root there, and package prepare does the rest with SQL.
+// Package install sets the machine of a MySQL or MariaDB server up: option files, a certificate, the cluster's CA,
+// the handover, and the memory limit of the local node. It does what needs root there, and package prepare does the
+// rest with SQL.
 //
 // Run collects facts, decides without I/O, and looks for all obstacles before its first change. It keeps no state
 // besides its files, so it can be repeated. It never changes an option file that exists, because people may have
@@ -16,7 +17,9 @@ import (
 	"strings"
 
 	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/prepare"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/optionfile"
 	"kingbus/internal/mysql/service"
@@ -66,6 +69,9 @@ type Cluster interface {
 	Switching(ctx context.Context) (bool, error)
 	// AnnounceKey lets the cluster accept the next key of a managed server, or with "" that of the source.
 	AnnounceKey(ctx context.Context, name, fingerprint string) error
+	// CA returns the zero value if the node is too old for it.
+	CA(ctx context.Context) (ClusterCA, error)
+	PutCAFile(ctx context.Context, f roster.CAFile) error
 }
 
 // Node is the kingbus node on this machine.
@@ -158,6 +164,7 @@ func Adds(lines []string) bool {
 const Leftovers = "On each database machine, you can now remove these parts of `kingbus server install`:\n" +
 	"  - /etc/systemd/system/UNIT.service.d/" + handoverFile + "; then run `systemctl daemon-reload`\n" +
 	"  - the lines " + relayLog + " and max_connect_errors in " + prefix + "*.cnf\n" +
+	"  - " + mysqlctl.ClusterCAFile + ", unless SHOW REPLICA STATUS still names it\n" +
 	"  - with MariaDB, the lines rpl_semi_sync_master_*, skip_slave_start and init_slave in " + startFile + ",\n" +
 	"    and on the source also read_only\n" +
 	"Keep the other lines and the certificate, because replication and applications rely on them."

@@ -46,6 +46,9 @@ type facts struct {
 	checked     portable.Checked
 	certificate certificate
 	serverID    uint32
+	// ca is zero without a cluster. hostname is the one that the server will have.
+	ca       ClusterCA
+	hostname string
 }
 
 // standing is what the cluster knows of the local server.
@@ -73,7 +76,12 @@ func look(ctx context.Context, cfg Config) (f facts, err error) {
 			return f, err
 		}
 	}
-	for _, part := range []func(context.Context) error{f.findDir, f.lookAtServer, f.lookAtFiles, f.lookAtCluster} {
+	if f.hostname, err = os.Hostname(); err != nil {
+		return f, err
+	}
+	for _, part := range []func(context.Context) error{
+		f.findDir, f.lookAtServer, f.lookAtFiles, f.lookAtCluster, f.lookAtCA,
+	} {
 		if err := part(ctx); err != nil {
 			return f, err
 		}
@@ -173,7 +181,7 @@ func (f *facts) lookAtFiles(context.Context) error {
 		started = info.ModTime()
 	}
 	paths, _ := filepath.Glob(f.in(prefix + "*")) // the directory has no special characters, or no files of ours
-	paths = append(paths, f.keyPath(), f.certPath(), f.packaged(), f.handoverPath(), f.argumentsPath())
+	paths = append(paths, f.keyPath(), f.certPath(), f.caPath(), f.packaged(), f.handoverPath(), f.argumentsPath())
 	if f.Node != nil {
 		paths = append(paths, f.Node.Settings)
 	}

@@ -92,6 +92,7 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 		return err
 	}
 	st, err := c.State(ctx)
+	from = from.keepingCA(st.Channel, true)
 	if err == nil && st.Channel != nil { // a needless stop could arrive after the next attempt
 		if from.stay && st.Channel.Threads().Applying && v["sessions"] != "ON" && ResumeAt(st, from).Equal(st.Applied) {
 			return c.exec(ctx,

@@ -16,9 +16,10 @@ import (
 // partial transaction. So a move stops only the receiver. The server gets each stop together with its start, so that
 // neither a time limit nor the death of the leader leaves a replica stopped.
 
-// Movable reports whether Move can change a channel. Any other channel needs Attach, and a new password.
+// Movable reports whether Move can change a channel. Any other channel needs Attach, which gives it a new
+// password, and removes a CA that fails.
 func Movable(st instance.State) bool {
-	return st.Replicating && st.Channel.Own() && !st.Channel.Denied() &&
+	return st.Replicating && st.Channel.Own() && !st.Channel.Denied() && !FailsTLS(st.Channel) &&
 		st.Channel["Auto_Position"] != "0" && st.Channel["Using_Gtid"] != "No"
 }
 

@@ -63,6 +63,12 @@ const mariaStops = "(SELECT SUM(variable_value) FROM information_schema.global_s
 // The move is one statement, so a leader that dies leaves no stopped replica. The server refuses the statement if
 // it is late, or if an operator or a promotion has stopped replication since the call of allowed.
 func (c Conn) MoveMaria(ctx context.Context, to Node, allowed func(context.Context) error) error {
+	return c.changeMaria(ctx, "change the node", fmt.Sprintf(
+		"MASTER_HOST = %s, MASTER_PORT = %d, MASTER_HEARTBEAT_PERIOD = 1", instance.Literal(to.Host), to.Port), allowed)
+}
+
+// changeMaria sets options of a running channel, as MoveMaria describes.
+func (c Conn) changeMaria(ctx context.Context, what, options string, allowed func(context.Context) error) error {
 	v, err := c.row(ctx, fmt.Sprintf("SELECT %s AS stops, SYSDATE(6) + INTERVAL %d SECOND AS late", mariaStops,
 		int(openTime.Seconds())))
 	if err == nil {
@@ -73,7 +79,5 @@ func (c Conn) MoveMaria(ctx context.Context, to Node, allowed func(context.Conte
 	}
 	condition := fmt.Sprintf("%s = %s AND SYSDATE(6) < %s", mariaStops, instance.Literal(v["stops"]),
 		instance.Literal(v["late"]))
-	return c.exec(ctx, mariaBlock("change the node", condition+" AND "+mariaClosed, true, restartMaria(fmt.Sprintf(
-		"CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_HEARTBEAT_PERIOD = 1",
-		instance.Literal(to.Host), to.Port))))
+	return c.exec(ctx, mariaBlock(what, condition+" AND "+mariaClosed, true, restartMaria("CHANGE MASTER TO "+options)))
 }

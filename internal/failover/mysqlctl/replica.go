@@ -77,6 +77,7 @@ func (c Conn) demote(ctx context.Context, from Replication) error {
 	if channel != nil { // it has its options, and an operator may have changed them
 		from.Options = nil
 	}
+	from = from.keepingCA(channel, false)
 	if from.stay && channel != nil && channel.Threads().Applying && len(others) == 0 {
 		return c.takeOver(ctx, channel, from)
 	}

@@ -35,6 +35,7 @@ type steered struct {
 	at    time.Time
 	// failed is the time of the last error.
 	failed time.Time
+	ca     caState
 }
 
 // without returns the nodes that a second list lacks.
@@ -47,7 +48,7 @@ func steerable(st instance.State) bool {
 	return st.Replicating && st.Channel.Own() && st.Channel["Using_Gtid"] != "No" && st.Channel.Unlimited()
 }
 
-// steerReplicas gives the replicas the nodes that they need.
+// steerReplicas gives the replicas the nodes that they need, and the CA of these nodes.
 func (u *upkeep) steerReplicas(ctx context.Context, _ uint64) (done bool) {
 	ctx = dialer.NoWait(ctx) // the fence of another server may be next
 	var group sync.WaitGroup
@@ -63,7 +64,7 @@ func (u *upkeep) steerReplicas(ctx context.Context, _ uint64) (done bool) {
 			steer = u.moveMaria
 		}
 		group.Go(func() {
-			if err := steer(ctx, s, last); err != nil {
+			if err := errors.Join(u.keepCA(ctx, s, &last.ca), steer(ctx, s, last)); err != nil {
 				last.failed = time.Now()
 				u.log.Debug("cannot update the nodes of a replica", "server", s.Name, "error", err)
 			}

@@ -98,13 +98,15 @@ type intake struct {
 	moves    int
 }
 
-// starves reports whether the server must move to this node now. It moves a second time only for a new password.
+// starves reports whether the server must move to this node now. It moves a second time only for a new password,
+// or to do without a CA that fails.
 func (i *intake) starves(st instance.State, set gtid.Set) (bool, error) {
 	missing, err := st.Unreceived(set)
 	last := i.position
 	i.position = st.Channel.ReadPosition()
+	refused := st.Channel.Denied() || mysqlctl.FailsTLS(st.Channel)
 	switch {
-	case err != nil, missing.IsEmpty(), i.position != last, i.moves > 1, i.moves == 1 && !st.Channel.Denied():
+	case err != nil, missing.IsEmpty(), i.position != last, i.moves > 1, i.moves == 1 && !refused:
 		return false, err
 	case st.MariaDB() && st.Replicating && !missing.Equal(st.Lacks(set)): // a move would drop its relay log
 		return false, nil

@@ -130,8 +130,8 @@ func (in *Inspector) inspectServers(ctx context.Context, f *logins.Following) (s
 	in.addMissingTables(ctx, current, list)
 	for _, l := range list {
 		s := check.Server{
-			Name: l.Name, Address: l.Address(), Managed: true, Error: verdict.Plain(l.Error), Findings: l.Findings,
-			State: l.Read(),
+			Name: l.Name, Address: l.Address(), Managed: true, Error: verdict.Plain(l.Error), State: l.Read(),
+			Findings: append(l.Findings, in.Fleet.Unverifying(l)...),
 		}
 		if l.Name == current.Name {
 			servers.Source = s

@@ -2,12 +2,14 @@ package operate
 
 import (
 	"context"
+	"errors"
 
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 )
 
 const nextKeyHelp = "public key that the server will get, as sha256:HASH of its DER form; the present key stays " +
@@ -33,6 +35,8 @@ cluster stores the same account for the link to this server, the link gets the p
 	flags.String("accept-key", "",
 		"public key of the server's certificate from now on, as the error shows it; \"\" forgets the remembered key")
 	flags.String("accept-next-key", "", nextKeyHelp)
+	flags.String("cluster-ca", "", "`PATH` of "+mysqlctl.ClusterCAFile+" on the server's machine, if you have copied "+
+		"the cluster's CA there without 'kingbus server install'")
 	var priority *mysqlctl.Priority
 	priorityFlag(cmd, func(given mysqlctl.Priority) { priority = &given })
 	given := func(name string) *string {
@@ -53,9 +57,27 @@ cluster stores the same account for the link to this server, the link gets the p
 			}
 			change.Password = &password
 		}
-		if change == (api.ChangeServer{}) {
+		path := given("cluster-ca")
+		if change == (api.ChangeServer{}) && path == nil {
 			return "", cli.UsageError("nothing to change; see `kingbus server change --help`")
 		}
-		return args[0] + " is changed on all nodes", api.OpChangeServer.Call(ctx, c.Client, change, args[0])
+		err := api.OpChangeServer.Call(ctx, c.Client, change, args[0]) // it also refuses an unknown name
+		if err == nil && path != nil {
+			err = putCAFile(ctx, c, roster.CAFile{Server: args[0], Path: *path})
+		}
+		return args[0] + " is changed on all nodes", err
 	})
+}
+
+// putCAFile tells the cluster that a file has its present CA.
+func putCAFile(ctx context.Context, c *cli.Client, f roster.CAFile) error {
+	ca, err := c.Cluster().CA(ctx)
+	if err != nil {
+		return err
+	}
+	if f.CA = ca.Key; f.CA == "" {
+		return errors.New("--cluster-ca needs a cluster with the setting ca-cert, as after `kingbus init`, whose " +
+			"upgrade is finished")
+	}
+	return c.Cluster().PutCAFile(ctx, f)
 }

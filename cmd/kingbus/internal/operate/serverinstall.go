@@ -27,10 +27,10 @@ import (
 
 const serverInstallHelp = `Set up the machine of a MySQL or MariaDB server. Run this as root on each such machine.
 
-It writes option files for the server, and for MariaDB a TLS certificate. It also installs the
-handover, and limits the memory of the local node. It adds only what is missing, so you can
-repeat it, and it ends with the next step. If another file would override one of its options, it
-names that line, and changes nothing.
+It writes option files for the server, the cluster's CA, with which a replica verifies the nodes,
+and for MariaDB a TLS certificate. It also installs the handover, and limits the memory of the
+local node. It adds only what is missing, so you can repeat it, and it ends with the next step.
+If another file would override one of its options, it names that line, and changes nothing.
 
 A MariaDB needs two runs. Only after ` + "`kingbus server prepare`" + ` does the command add the settings
 with which the server waits for kingbus at each start.

@@ -28,6 +28,10 @@ func (m *newMachine) changes(lost disaster.Site, serversLost bool) []string {
 		}
 	}
 	ca := "The CA is new. Give ca.pem to each replica, CDC tool and monitor that verifies the nodes' certificates"
+	if lost.Managed {
+		ca = "The CA is new. Managed replicas get it from `kingbus server install` on their machines. Give ca.pem " +
+			"to each other replica, CDC tool and monitor that verifies the nodes' certificates"
+	}
 	if len(clients) > 0 {
 		ca += ". The archive knows these clients, but not whether they verify: " + strings.Join(clients, ", ")
 	}
@@ -82,6 +86,9 @@ func (m *newMachine) steps(r RecoveredArchive, lost disaster.Site, maria bool) (
 	case m.cfg.Reads.User != "":
 		add("Set the new password for forwarded reads. DBA is your administrator", here, site.prepare(lost.Replicas))
 	}
+	if lost.Managed && r.NewSource == "" { // new servers get `kingbus server install` above
+		site.installCA()
+	}
 	add("Check the result", here, m.Command("check --alike"))
 	return steps
 }
@@ -122,6 +129,15 @@ func (s siteSteps) restoreSource() {
 	}
 	s.add(purpose, s.source.Host, s.clear(), restore,
 		"kingbus server install --options /var/lib/mysql/kingbus-options.cnf --bind-address 0.0.0.0 --restart")
+}
+
+// installCA adds the steps that give the new CA to servers which have survived.
+func (s siteSteps) installCA() {
+	for _, server := range append([]mysqlctl.Server{s.source}, s.replicas...) {
+		s.add("Give the new CA to "+server.Name+", which does not verify the nodes until then. If that machine is "+
+			"gone, skip this. If it has no node, see docs/security.md#managed-replicas", server.Host,
+			"kingbus server install")
+	}
 }
 
 // shortAddress returns HOST[:PORT].

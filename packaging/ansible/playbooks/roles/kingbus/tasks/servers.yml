@@ -91,6 +91,30 @@
     kb_last: true
   when: kb_can_install
 
+# `kingbus server install` does this on a machine with a node.
+- name: Let a server without a node verify the nodes
+  when: not kb_is_node and (kb_version.stdout | from_json).data_format >= 12
+  block:
+    - name: Read the CA of the cluster
+      ansible.builtin.slurp: {src: /etc/kingbus/keys/ca.pem}
+      register: kb_ca
+      delegate_to: "{{ kb_ask }}"
+
+    - name: Copy the CA
+      ansible.builtin.copy:
+        content: "{{ kb_ca.content | b64decode }}"
+        dest: /etc/mysql/kingbus-cluster-ca.pem
+        mode: "0644"
+
+    - name: Tell the cluster, unless its upgrade is held
+      ansible.builtin.command: >-
+        kingbus server change {{ inventory_hostname }} --cluster-ca /etc/mysql/kingbus-cluster-ca.pem
+      register: kb_told
+      delegate_to: "{{ kb_ask }}"
+      throttle: 1
+      changed_when: false
+      failed_when: kb_told.rc != 0 and 'upgrade is finished' not in kb_told.stderr
+
 - name: Ask whether the site compares its servers each week # noqa: command-instead-of-module
   ansible.builtin.command: systemctl is-enabled kingbus-compare.service
   register: kb_weekly

@@ -1,0 +1,33 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+
+	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/install"
+	"kingbus/internal/failover/roster"
+)
+
+// ClusterCA reads the cluster's CA, and records its copies.
+type ClusterCA interface {
+	CA() install.ClusterCA
+	PutCAFile(ctx context.Context, f roster.CAFile) error
+}
+
+func (s *Server) clusterCA(*http.Request) (ca install.ClusterCA, _ error) {
+	if s.cfg.CA != nil {
+		ca = s.cfg.CA.CA()
+	}
+	return ca, nil
+}
+
+func (s *Server) putCAFile(ctx context.Context, _ *http.Request, f roster.CAFile) (string, error) {
+	if s.cfg.CA == nil {
+		return "", fail(api.CodeNotFound, "this node manages no servers")
+	}
+	if err := f.Check(); err != nil {
+		return "", &failure{code: api.CodeBadRequest, err: err}
+	}
+	return "record a copy of the CA: " + brief(f), s.cfg.CA.PutCAFile(ctx, f)
+}
