@@ -70,7 +70,7 @@ func TestDamagedDescription(t *testing.T) {
 	}
 	const newest = "binlog/0000000003-binlog.000003.g1.json"
 	damage(newest)
-	want(cli.ExitFailed, "--discard-newer-archived-files", "recover", "--data-dir", dir,
+	want(cli.ExitFailed, "--despite newer_archive", "recover", "--data-dir", dir,
 		"--yes-i-know-that-data-can-be-lost")
 	outside := t.TempDir()
 	move := func(object, from, to string) {
@@ -90,6 +90,8 @@ func TestDamagedDescription(t *testing.T) {
 
 	// The contents are intact. The new cluster gets them, and archives them again.
 	recovery := fromArchive("--yes-i-know-that-data-can-be-lost", "--take-over-archive")
+	want(cli.ExitFailed, "--despite incomplete_archive", recovery...)
+	recovery = append(recovery, "--despite", "incomplete_archive")
 	want(0, "gets the file nevertheless", recovery...)
 	d = serveNode(t, recovery[2], "--archive", url, "--archive-lag", "200ms")
 	d.awaitStatus("the file in the archive", func(api.Status) bool {
@@ -122,8 +124,8 @@ func TestVerifyUnread(t *testing.T) {
 	}
 	for _, flags := range [][]string{nil, {"--archive", "file://" + folder}} {
 		verify := append([]string{"archive", "verify"}, flags...)
-		text := d.want(cli.ExitFailed, []string{"read 1 file,", "NOT READ: binlog.000001"}, verify...).stdout
-		text += d.want(cli.ExitFailed, []string{`"unread"`}, append(verify, "--json")...).stdout
+		text := d.want(cli.ExitUnknown, []string{"read 1 file,", "NOT READ: binlog.000001"}, verify...).stdout
+		text += d.want(cli.ExitUnknown, []string{`"unread"`}, append(verify, "--json")...).stdout
 		if lower := strings.ToLower(text); strings.Contains(lower, "corrupted") || strings.Contains(lower, "damaged") {
 			t.Error(text)
 		}

@@ -55,6 +55,7 @@ func harmless() map[string][]string {
 			"--mysql-listen",
 			"--unlogged-gtids", "restore into", "restore table",
 		},
+		"only lets the command go on": {"restore --despite", "restore replay --despite", "server rejoin --despite"},
 		"only verifies a server": {
 			"server compare --ssl-ca", "server compare --accept-key", "server rotate-password --accept-key",
 			"restore --accept-key", "restore replay --accept-key",

@@ -38,8 +38,12 @@ func TestRecoverDamagedNode(t *testing.T) {
 			t.Errorf("the plan lacks %q", want)
 		}
 	}
+	r = call(t, nil, "recover", "--data-dir", dir, "--yes")
+	if r.code != 1 || !strings.HasSuffix(r.stderr, "--yes --despite corrupt\n") {
+		t.Fatalf("without --despite: %+v", r)
+	}
 	var done repair.Recovered
-	r = call(t, nil, "recover", "--data-dir", dir, "--json", "--yes-i-know-that-data-can-be-lost")
+	r = call(t, nil, "recover", "--data-dir", dir, "--json", "--yes", "--despite", "corrupt")
 	if err := json.Unmarshal([]byte(r.stdout), &done); err != nil || r.code != 0 || !done.Done ||
 		int(done.Lost.To.Pos) != len(files["binlog.000002"]) || done.Lost.GTIDs.IsEmpty() {
 		t.Errorf("code %d, %v: %s%s", r.code, err, r.stdout, r.stderr)
@@ -68,7 +72,7 @@ func TestRecoverUnreadDamage(t *testing.T) {
 	if err := os.WriteFile(segments[0], b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r := call(t, nil, "recover", "--data-dir", dir, "--yes-i-know-that-data-can-be-lost")
+	r := call(t, nil, "recover", "--data-dir", dir, "--yes", "--despite", "corrupt")
 	for _, want := range []string{
 		"\nunreadable     binlog.000001:", "2. Purge the unreadable part", "kingbus binlog purge --to binlog.000002`",
 	} {

@@ -57,7 +57,9 @@ func TestRecoverStale(t *testing.T) {
 	)
 	must(err)
 	want(1, "THE ARCHIVE HAS MORE")
-	want(1, "give --yes-i-know-that-data-can-be-lost") // nodes are often a little behind
+	want(1, "--yes --despite newer_archive\n", "--yes") // within one file
+	want(1, "--despite newer_archive\n", "--dry-run")
+	want(0, "THE ARCHIVE HAS MORE", "--dry-run", "--despite", "newer_archive")
 
 	must(a.PutPart(t.Context(), lost, "binlog.000003", archive.Span{To: uint64(len(third))}, strings.NewReader(third)))
 	was := read(t, filepath.Join(dir, "node"))
@@ -74,6 +76,7 @@ func TestRecoverStale(t *testing.T) {
 
 	must(os.Rename(folder, folder+".moved"))
 	want(1, "NOT COMPARED")
+	want(1, "the archive cannot be read", "--yes-i-know-that-data-can-be-lost")
 	want(1, "THE ARCHIVE HAS MORE", "--config", writeFile(t, "kingbus.yaml", "archive: file://"+folder+".moved\n"))
 	must(os.Rename(folder+".moved", folder))
 	want(0, "Done", "--yes-i-know-that-data-can-be-lost", "--discard-newer-archived-files")

@@ -45,7 +45,6 @@ func TestStrict(t *testing.T) {
 		{"server rejoin db1", joined(""), 0, 0},
 		{"server rejoin db1 --rebuild", joined(""), 0, cli.ExitDoubt},
 		{"server rejoin db1 --rewind --rebuild", joined(""), 0, 0},
-		{"server rejoin db1", joined(`{"id": "crashed_relaxed"}`), 0, cli.ExitDoubt},
 		{"server handover db1", node{"POST /handover": `{"to": "db2"}`}, 0, 0},
 		{"server handover db1", node{"POST /handover": `{"sessions_ended": true}`}, 0, cli.ExitDoubt},
 		{"source failover", node{"POST /source/switch": `{"step": "done"}`}, 0, 0},

@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/doubtmark"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/settings/password"
@@ -186,4 +187,6 @@ type RestoreServer struct {
 	BackupGTIDs string `json:"backup_gtids,omitempty"`
 	// SkipGTIDs is the same as in the request for the plan. Each request needs it.
 	SkipGTIDs string `json:"skip_gtids,omitempty"`
+	// Doubts are those of the plan that concern rows. The last request stores them in the server.
+	Doubts []doubtmark.Doubt `json:"doubts,omitempty"`
 }

@@ -39,12 +39,22 @@ type Rebuild struct {
 	Down bool `json:"down,omitempty"`
 	// Warnings are why the server may lack rows after the copy.
 	Warnings []string `json:"warnings,omitempty"`
+	// Doubts has the same warnings with their codes.
+	Doubts []RebuildDoubt `json:"doubts,omitempty"`
 	// Databases are up to 100 of the databases that the copy erases. Only a dry run returns them.
 	Databases []string `json:"databases,omitempty"`
 	// Errant are the errant transactions that the copy erases. Only a dry run returns them.
 	Errant gtid.Set `json:"errant,omitzero"`
 	// Baseline is for the requests of a forced copy. Only a dry run returns it.
 	Baseline *Baseline `json:"baseline,omitempty"`
+}
+
+// RebuildDoubt is a warning of a rebuild.
+type RebuildDoubt struct {
+	// Code is that of the finding, and Accepted means that an operator has accepted it.
+	Code     string `json:"code"`
+	Text     string `json:"text"`
+	Accepted bool   `json:"accepted,omitempty"`
 }
 
 // cloneTime limits how long a request waits for the end of a copy. It begins with CLONE, and not with its preparation.
@@ -234,15 +244,18 @@ func cannotResume(now stream.Status, st instance.State) bool {
 
 // warn adds the doubts about the donor, and what the findings of the server mean for a copy.
 func (p *copyPlan) warn(donor fleet.Listed, own health.Findings) {
+	add := func(f health.Finding, text string) {
+		p.Warnings, p.Doubts = append(p.Warnings, text), append(p.Doubts, RebuildDoubt{f.ID, text, f.Accepted})
+	}
 	var doubts []string
 	for _, f := range donor.Findings.With(health.Doubt) {
-		doubts, p.Warnings = append(doubts, f.Text), append(p.Warnings, donor.Name+": "+f.Line())
+		add(f, donor.Name+": "+f.Line())
+		doubts = append(doubts, f.Text)
 		p.unverified = meta.Encode(roster.Clip("its donor was " + donor.Name + ", and " + strings.Join(doubts, "; ")))
 	}
 	for _, f := range own {
 		if f.ID == health.BinlogFilter {
-			p.Warnings = append(p.Warnings,
-				p.to.Name+": "+f.Text+". The copy replaces such databases, too: dump them first")
+			add(f, p.to.Name+": "+f.Text+". The copy replaces such databases, too: dump them first")
 		}
 	}
 }

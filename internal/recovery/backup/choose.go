@@ -49,6 +49,8 @@ type Request struct {
 	Progress      Progress
 	// Planned is called before a backup is fetched, and again if another one is needed. It may be nil.
 	Planned func(Plan)
+	// Refuse gets the first plan of a restore, before anything is fetched or changed. It may be nil.
+	Refuse func(Plan) error
 }
 
 // Plan says from which backup a server is restored, and what it will have.

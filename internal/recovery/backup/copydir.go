@@ -79,7 +79,10 @@ func (c CreateConfig) judgeDirectory(ctx context.Context, program scratch.Progra
 	if h, err = readHanded(dir); err != nil {
 		return "", h, err
 	}
-	return dir, h, checkConfined(c.RunAs, h.version)
+	if err := checkConfined(c.RunAs, h.version); err != nil {
+		return "", h, err
+	}
+	return dir, h, c.refuse(h.knownDoubt())
 }
 
 // checkConfined refuses a copy whose server could change the files of the original.

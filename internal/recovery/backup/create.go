@@ -52,6 +52,9 @@ type CreateConfig struct {
 	Open     func(context.Context) (*Archive, error)
 	Progress Progress
 	Warn     func(text string)
+	// Refuse gets the Manifest.Doubt of a backup if that is known in advance. The source is copied all the same,
+	// because a site must not stay without backups, and no other server is known to be better. It may be nil.
+	Refuse func(doubt string) error
 	// Failed stores the record of a failure: see Record. It may be nil.
 	Failed func(context.Context, backups.Failure) error
 }
@@ -302,8 +305,9 @@ func (c *creation) replayTo(ctx context.Context, s *scratch.Server, has gtid.Set
 		return err
 	}
 	doubts, err := c.archive.replay(ctx, s, goal, c.Progress)
-	for _, warning := range doubts.Texts() {
-		c.Warn(warning)
+	for _, text := range doubts.Texts() {
+		c.Warn(text)
+		c.manifest.Doubt = cmp.Or(c.manifest.Doubt, text)
 	}
 	return err
 }

@@ -56,6 +56,9 @@ func (a *Archive) restoreInPlace(ctx context.Context, r Request, into Into) (o O
 	c, p, err := a.planClone(ctx, r, &into)
 	defer c.clone.close()
 	o = Outcome{Dir: into.Dir, Owner: c.owner.Name, Plan: p, Doubts: p.Doubts}
+	if err == nil {
+		err = r.refuse(p)
+	}
 	if err != nil || into.DryRun {
 		return o, err
 	}
@@ -77,6 +80,9 @@ func (a *Archive) restoreInPlace(ctx context.Context, r Request, into Into) (o O
 // startClone is Start for a clone. No server can start on the clone afterwards.
 func (a *Archive) startClone(ctx context.Context, r Request) (*Restored, error) {
 	c, p, err := a.planClone(ctx, r, nil)
+	if err == nil {
+		err = r.refuse(p)
+	}
 	var restored *Restored
 	if err == nil {
 		restored, err = c.restoreClone(ctx, p)

@@ -55,10 +55,20 @@ func (a *Archive) Start(ctx context.Context, r Request) (*Restored, error) {
 		return nil, err
 	}
 	p, err := c.next(ctx)
+	if err == nil {
+		err = r.refuse(p)
+	}
 	if err != nil {
 		return nil, err
 	}
 	return c.restore(ctx, p)
+}
+
+func (r Request) refuse(p Plan) error {
+	if r.Refuse == nil {
+		return nil
+	}
+	return r.Refuse(p)
 }
 
 // restore starts a server on the backup of a plan, or on an older one if that is corrupt. Then it replays.

@@ -7,8 +7,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/doubtmark"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
 )
@@ -22,6 +24,8 @@ type Into struct {
 	Unit string
 	// DryRun ends the restore after its plan.
 	DryRun bool
+	// Accepts reports whether Unit may start although the result has these doubts. It may be nil.
+	Accepts func(restore.Doubts) bool
 }
 
 // Outcome is the result of a restore into a directory.
@@ -32,6 +36,8 @@ type Outcome struct {
 	Done    bool `json:"done"`
 	Started bool `json:"started"`
 	Plan    Plan `json:"plan"`
+	// Start is the command that starts the unit, if doubts have kept the restore from that.
+	Start string `json:"start_command,omitempty"`
 	// Events are the scheduled events that the restore has disabled. They ran at the source, except that this is
 	// not known for those that are also in UnknownEvents.
 	Events        []string `json:"disabled_events,omitempty"`
@@ -82,8 +88,10 @@ func (a *Archive) RestoreInto(ctx context.Context, r Request, into Into) (o Outc
 	}
 	future := futureServer{into, readOptions(ctx, c.program), a.status()}
 	o.Owner, c.accept = c.owner.Name, future.accept
-	if o.Plan, err = c.next(ctx); err != nil || into.DryRun {
-		o.Doubts = o.Plan.Doubts
+	if o.Plan, err = c.next(ctx); err == nil {
+		err = r.refuse(o.Plan)
+	}
+	if o.Doubts = o.Plan.Doubts; err != nil || into.DryRun {
 		return o, err
 	}
 	if err := u.hold(ctx); err != nil {
@@ -112,6 +120,10 @@ func (f futureServer) start(ctx context.Context, u unit, show Progress, o *Outco
 	if err := f.checkStart(o.Keyring); err != nil {
 		return fmt.Errorf("%s is complete, but %w", f.Dir, err)
 	}
+	if f.Accepts != nil && !f.Accepts(o.Doubts) {
+		o.Start = u.startCommand()
+		return nil
+	}
 	show("starting "+f.Unit, "", 0, 0)
 	if err := u.start(ctx); err != nil {
 		return fmt.Errorf("%s is complete, but %w", f.Dir, err)
@@ -134,6 +146,11 @@ func (c *choice) fill(ctx context.Context, t *target, future futureServer, o *Ou
 	o.Plan, o.Warnings, o.Doubts = r.Plan, r.Warnings, slices.Concat(r.Plan.Doubts, r.Doubts)
 	err = r.On(ctx, func(conn mysqlctl.Conn) (err error) {
 		if err := c.settleEvents(ctx, r, conn, o); err != nil {
+			return err
+		}
+		// The doubts of the backup take the place of a mark that it has brought from its server.
+		mark := doubtmark.Mark{Restored: time.Now().UTC(), Doubts: o.Doubts.Inherited()}
+		if err := doubtmark.Write(ctx, conn, mark); err != nil {
 			return err
 		}
 		if err := future.advise(ctx, r, conn, o); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/base/machine"
 )
 
@@ -44,6 +45,15 @@ func (u unit) hold(ctx context.Context) (err error) {
 		_, err = systemctl(ctx, "stop", u.socket, u.service)
 	}
 	return err
+}
+
+// startCommand returns what start does, for the shell.
+func (u unit) startCommand() string {
+	if u.socket == "" {
+		return "systemctl start " + input.Shell(u.service)
+	}
+	units := input.Shell(u.socket) + " " + input.Shell(u.service)
+	return "systemctl reset-failed " + units + "; systemctl start " + units
 }
 
 // start also starts the socket unit, because the server listens on other addresses without it.

@@ -20,8 +20,17 @@ func (m *MadeElsewhere) Error() string {
 	return "another machine has made the backup " + m.Backup.ID + " of " + m.Backup.Server.Name
 }
 
-// awaitDonor is chooseDonor, once it is the turn of this machine.
+// awaitDonor returns the server that this machine copies.
 func (c *creation) awaitDonor(ctx context.Context) (*donor, error) {
+	d, err := c.chooseInTurn(ctx)
+	if err == nil && d.role(d.followed, nil) != backups.RoleSource {
+		err = c.refuse(c.manifest.Doubt)
+	}
+	return d, err
+}
+
+// chooseInTurn is chooseDonor, once it is the turn of this machine.
+func (c *creation) chooseInTurn(ctx context.Context) (*donor, error) {
 	history := c.History
 	d, err := c.chooseDonor(ctx)
 	if err != nil || c.OnceWithin <= 0 || len(c.failed) > 0 { // after a failed copy, it is still our turn

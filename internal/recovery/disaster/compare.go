@@ -32,10 +32,6 @@ type Comparison struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Stale reports whether a recovery of the node would replace whole files of the archive. Nodes often lack
-// only the end of a file, which needs only a warning.
-func (e Comparison) Stale() bool { return e.LaterFiles > 0 }
-
 // Compare reads the archive at url, or else the one that the node's log names. The result is
 // zero if there is none.
 func Compare(ctx context.Context, url string, plan stream.RecoverPlan) (e Comparison) {

@@ -3,12 +3,21 @@ package restore
 import (
 	"slices"
 
+	"kingbus/internal/mysql/doubtmark"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
-// Doubt is a reason why the result of a restore may differ from the source at that moment. It changes the
-// exit code only with --strict. docs/limits/restore.md lists the kinds.
+// Kinds has the kinds of doubts. They are the codes for --despite, and docs/limits/restore.md explains them.
+var Kinds = []string{
+	"statement", "replace", "memory", "remote", "corrupt", "zone", "fulltext", "import", "backup", "upgrade", "time",
+	"archive", "skip", "orphans", "dependency", "kept", "definition", "json",
+}
+
+// EndKinds concern only where a restore ends. The rows are right for the GTIDs that the server has.
+var EndKinds = []string{"time", "archive"}
+
+// Doubt is a reason why the result of a restore may differ from the source at that moment.
 type Doubt struct {
 	Kind string `json:"kind"`
 	Text string `json:"text"`
@@ -48,6 +57,16 @@ func (d Doubts) About(n lexer.TableName) Doubts {
 			return scan.Effect{Tables: []lexer.TableName{t}}.Touches(n.Schema, n.Table)
 		})
 	})
+}
+
+// Inherited returns the doubts that make tables of the restored server suspect.
+func (d Doubts) Inherited() (all []doubtmark.Doubt) {
+	for _, doubt := range d {
+		if !slices.Contains(EndKinds, doubt.Kind) {
+			all = append(all, doubtmark.Doubt{Kind: doubt.Kind, Tables: doubt.Tables})
+		}
+	}
+	return all
 }
 
 // Doubt adds doubts to a plan. They are also warnings.

@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/doubtmark"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
@@ -66,6 +67,8 @@ type Options struct {
 	From mysqlctl.Node
 	// History is the history of the moment and of the backup, or 0 if the operator has named none.
 	History int
+	// Doubts are the inherited doubts of the plan. Only Step uses them, to mark the server at the end.
+	Doubts []doubtmark.Doubt
 }
 
 // Progress is how far a server is restored.
@@ -121,6 +124,7 @@ func (r *Restorer) Step(
 			return err
 		}
 		p.Done, p.Waits, p.Warnings = true, "", append(p.Warnings, skipWarnings(how.Skip)...)
+		p.Warnings = append(p.Warnings, mark(ctx, c, how.Doubts)...)
 		if p.EventsOff, err = r.finish(ctx, c, st, false); err != nil {
 			return err
 		}

@@ -83,7 +83,7 @@ func (s *site) behave(first, n int) {
 	}
 	s.Logf("%d schemas; foreign keys have refused %d changes of parents", n, refused)
 	s.awaitArchive()
-	outcome := s.restore(backup, "--to", "latest")
+	outcome := s.restore(backup, "--to", "latest", "--despite", "fulltext")
 	whole := s.start("whole", outcome.Dir, "--default-time-zone="+zone, "--innodb-strict-mode=OFF")
 	if !s.flavour.MariaDB() {
 		s.query(s.source, "SET GLOBAL sql_require_primary_key = ON")

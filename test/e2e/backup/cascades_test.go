@@ -389,7 +389,7 @@ func TestLoggedCascades(t *testing.T) {
 		REPLACE INTO p VALUES (3, 3); REPLACE INTO g VALUES (1)`)
 	replace := u.commit("REPLACE INTO p VALUES (1, 9)")
 	u.awaitArchive()
-	doubts := u.site.restore(made, "--to", "latest").Doubts
+	doubts := u.site.restore(made, "--to", "latest", "--despite", "replace").Doubts
 	if len(doubts) != 1 || doubts[0].Kind != "replace" || !slices.Equal(doubts[0].GTIDs, []string{replace}) {
 		t.Fatalf("the doubts are %v", doubts)
 	}

@@ -31,8 +31,8 @@ func TestDeletedDomain(t *testing.T) {
 	s.awaitArchive()
 
 	// A backup from just after the deletion would have the same position as this one.
-	plan := s.run(0, nil, "restore", "into", s.target(), "--to", "latest", "--backup", ambiguous, "--dry-run")
-	rig.Wants(t, plan, "the deleted domain")
+	plan := s.run(1, nil, "restore", "into", s.target(), "--to", "latest", "--backup", ambiguous, "--dry-run")
+	rig.Wants(t, plan, "the deleted domain", "--despite backup")
 	// Only deleted domains follow this backup, so the newest file seems to continue it.
 	refusal := s.run(1, nil, "restore", "into", s.target(), "--to", "latest", "--backup", inside, "--dry-run")
 	rig.Wants(t, refusal, "after the deletion of that domain")

@@ -88,7 +88,7 @@ func (s *site) acceptDrift(wrong string) {
 }
 
 func (s *site) wantDoubt(id string) {
-	p := s.restore(id, "--backup", id, "--to", "latest", "--dry-run").Plan
+	p := s.refusedFor("backup", "--backup", id, "--to", "latest", "--dry-run").Plan
 	rig.Wants(s.T, strings.Join(p.Doubts.Texts(), "\n"), "may have wrong rows", p.Server)
 }
 
@@ -98,8 +98,8 @@ func (s *site) repairDrift(db *mysqltest.Instance) {
 	s.drift(db)
 	first := s.create(db)
 	s.run(4, nil, "backup", "test")
-	second := s.create(db)
-	rig.Wants(s.T, s.run(0, nil, "backup", "test", "--from-backup", first), "the doubt stays")
+	second := s.create(db, "--despite", "backup")
+	rig.Wants(s.T, s.run(9, nil, "backup", "test", "--from-backup", first), "the doubt stays")
 	s.run(4, nil, "backup", "test")
 	advice := rig.AdviceOf(s.T, s.awaitWarning(check.BackupTestFailed, true))
 	onMachine := func(args ...string) (string, error) {
@@ -200,7 +200,8 @@ func (s *site) catchUp(first, skipped string, last backups.Manifest) {
 	if len(got.CaughtUp) != 1 || !got.Passed() || got.Restored != first {
 		s.Errorf("only the skipped backup is wrong, but got %+v", got)
 	}
-	if p := plan(); p.Proof.Backup != backups.TestFailed || len(p.Doubts) == 0 {
+	p := s.refusedFor("backup", "--backup", skipped, "--to", "latest", "--dry-run").Plan
+	if p.Proof.Backup != backups.TestFailed {
 		s.Errorf("got %+v", p)
 	}
 }

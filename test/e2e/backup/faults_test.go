@@ -53,7 +53,7 @@ func TestFaults(t *testing.T) {
 			s.interrupt(syscall.SIGKILL)
 
 			s.corrupt(filepath.Join(dir, "backups", second, "*.tar.zst.age"))
-			o := s.restore(first, "--to", "latest")
+			o := s.restore(first, "--to", "latest", "--despite", "backup")
 			rig.Wants(t, strings.Join(o.Plan.Warnings, "\n"), second+" cannot be used", "FAILED: tables differ")
 			s.checkOwner()
 			rig.AwaitValue(t, s.startRestored("restored", o), "SELECT COUNT(*) FROM d.ledger", "1")

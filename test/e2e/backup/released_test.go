@@ -30,9 +30,28 @@ func TestReleasedBackups(t *testing.T) {
 	t.Run("0.8.0", func(t *testing.T) {
 		restoreReleased(t, "format10/mariadb-new", "20270104T124724Z-ay2tri", false, "cards")
 	})
+	t.Run("0.9.0", func(t *testing.T) {
+		const ofSource = "20270105T123227Z-qwjh7b"
+		s := openReleased(t, "format11/mariadb-new")
+		s.refusedFor("backup", "--to", "latest") // the newer backup has failed its test
+		s.restore(ofSource, "--to", "latest", "--backup", ofSource, "--despite", "backup")
+		s.wantRows(false, "cards")
+	})
 }
 
 func restoreReleased(t *testing.T, name, id string, encrypted bool, moreTables ...string) {
+	s := openReleased(t, name)
+	s.restore(id, "--to", "latest")
+	s.wantRows(encrypted, moreTables...)
+}
+
+// released is a site with only the archive of a release, in dir.
+type released struct {
+	*site
+	dir string
+}
+
+func openReleased(t *testing.T, name string) released {
 	stored := "internal/storage/stream/testdata/" + name
 	product.Track(t, filepath.Dir(stored))
 	s := &site{
@@ -43,8 +62,11 @@ func restoreReleased(t *testing.T, name, id string, encrypted bool, moreTables .
 	s.must(child.Unpack(filepath.Join(product.Root(t), stored+".tar.zst"), dir))
 	file := func(file string) string { return filepath.Join(dir, filepath.Base(name), file) }
 	s.archive = []string{"--archive", "file://" + file("archive"), "--archive-identity-file", file("archive.key")}
+	return released{s, file("")}
+}
 
-	s.restore(id, "--to", "latest")
+// wantRows compares the restored server with the rows that were recorded.
+func (s released) wantRows(encrypted bool, moreTables ...string) {
 	queries := []string{"SELECT id, IFNULL(HEX(note), 'NULL') FROM shop.orders ORDER BY id"}
 	for _, table := range moreTables {
 		queries = append(queries, "SELECT * FROM shop."+table)
@@ -63,9 +85,9 @@ func restoreReleased(t *testing.T, name, id string, encrypted bool, moreTables .
 			got.WriteString(strings.Join(row, "\t") + "\n")
 		}
 	}
-	want, err := os.ReadFile(file("rows.txt"))
+	want, err := os.ReadFile(filepath.Join(s.dir, "rows.txt"))
 	s.must(err)
 	if got.String() != string(want) {
-		t.Errorf("the restored server has\n%s\nwant\n%s", &got, want)
+		s.Errorf("the restored server has\n%s\nwant\n%s", &got, want)
 	}
 }

@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/doubtmark"
+	"kingbus/internal/recovery/backup"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 )
@@ -64,15 +67,48 @@ func TestReplay(t *testing.T) {
 				CREATE TRIGGER renew BEFORE UPDATE ON tokens FOR EACH ROW SET NEW.u = SYSDATE(6);
 				INSERT INTO tokens VALUES (''); UPDATE tokens SET u = ''`)
 			write("RENAME TABLE m2 TO kept; ALTER TABLE kept ENGINE = InnoDB; ALTER TABLE m ADD id SERIAL")
-			o := s.restore(third, "--to", "latest")
+			o := s.keepsStopped("memory")
 			rig.Wants(t, strings.Join(o.Warnings, "\n"), "`d`.`kept` may lack rows")
 			rig.Wants(t, fmt.Sprint(o.Doubts), "{statement `d`.`m`", o.Plan.Last.GTID+" numbers", "{memory `d`.`kept`")
 			rig.Wants(t, fmt.Sprint(o.Doubts), "a default that uses UUID()", "`d`.`renew` that uses SYSDATE()")
-			s.must(os.RemoveAll(s.target()))
+			s.wantMark("memory", "statement")
 			write("UPDATE kept SET n = 5")
 			rig.Wants(t, s.refused(), "cannot apply a transaction", "the MEMORY table `d`.`kept`")
 		})
 	}
+}
+
+// keepsStopped restores with doubts that only the replay shows. The acceptance of one of them must not start the server.
+func (s *site) keepsStopped(accepted string) (o backup.Outcome) {
+	tools := mysqltest.OpenDir(s)
+	const systemctl = "#!/bin/sh\ncase $1 in cat) ;; start) echo \"$*\" >$0.log ;; *) exit 3 ;; esac\n"
+	s.must(os.WriteFile(tools+"/systemctl", []byte(systemctl), 0o755))
+	s.env = []string{"PATH=" + tools + ":" + os.Getenv("PATH")}
+	defer func() { s.env = nil }()
+	text := s.run(9, &o, "restore", "into", s.target(), "--to", "latest", "--start", "db", "--despite", accepted)
+	rig.Wants(s.T, text, "db was not started", "\n  systemctl start db\n")
+	if _, err := os.Stat(tools + "/systemctl.log"); err == nil || o.Started || !o.Done {
+		s.Errorf("the unit was started, or the directory is incomplete: %+v", o)
+	}
+	return o
+}
+
+// wantMark starts the restored server. It must have the doubts of some kinds, without a GTID for them.
+func (s *site) wantMark(kinds ...string) {
+	db := s.start("marked", s.target())
+	defer func() { s.must(db.Close()) }()
+	var mark doubtmark.Mark
+	if has, want := s.executed(db), s.executed(s.source); !want.ContainsSet(has) {
+		s.Errorf("the restored server has the GTIDs %s, and the source %s", has, want)
+	}
+	s.query(db, "SET sql_log_bin = 0; CREATE USER reader IDENTIFIED BY '"+rig.Password+"'; "+
+		"GRANT REFERENCES ON *.* TO reader")
+	login := mysqlctl.Server{Host: db.Host, Port: uint16(db.Port), User: "reader", Password: rig.Password}
+	s.must(mysqlctl.Patiently(nil).On(s.Context(), login, func(c mysqlctl.Conn) (err error) {
+		mark, err = doubtmark.Read(s.Context(), c)
+		return err
+	}))
+	rig.Wants(s.T, fmt.Sprint(mark.Doubts), append(kinds, "d.m")...)
 }
 
 // oddZone returns a file with a time zone that is one minute ahead of UTC. The machine may have no zones.

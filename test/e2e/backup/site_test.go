@@ -236,6 +236,16 @@ func (s *site) test(restored string) {
 // target is the directory of all restores. start removes it.
 func (s *site) target() string { return filepath.Join(s.work, "data") }
 
+// refusedFor runs a restore into the target that must be refused for some doubts, and must leave nothing there.
+func (s *site) refusedFor(codes string, args ...string) (o backup.Outcome) {
+	s.Helper()
+	rig.Wants(s.T, s.run(1, &o, append([]string{"restore", "into", s.target()}, args...)...), "--despite "+codes+"\n")
+	if left, _ := filepath.Glob(s.target() + "/ibdata1"); len(left) > 0 && !slices.Contains(args, "--dry-run") {
+		s.Fatalf("the refused restore has left %v", left)
+	}
+	return o
+}
+
 // restore restores into the target. It must choose the given backup.
 func (s *site) restore(chosen string, args ...string) (o backup.Outcome) {
 	s.Helper()

@@ -9,7 +9,9 @@ import (
 	"testing"
 
 	"kingbus/internal/recovery/backup"
+	"kingbus/internal/storage/scan"
 	"kingbus/test/kit/mysqltest"
+	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 )
 
@@ -58,7 +60,8 @@ func TestTable(t *testing.T) {
 		Script string
 		Doubts []struct{ Kind string }
 	}
-	rig.Wants(t, s.run(1, &result, slices.Concat(flags, []string{"--table", "shop.*", "--yes"})...),
+	rig.Wants(t, restore(1, "--table", "shop.*", "--yes"), "nothing was changed", "--despite statement\n")
+	rig.Wants(t, s.run(1, &result, slices.Concat(flags, strings.Fields("--table shop.* --yes --despite statement"))...),
 		"may not be exact", "`shop`.`orders` may have other rows", "NOT restored: the rows of shop.users")
 	script, err := os.ReadFile(result.Script)
 	if err != nil || result.Done || fmt.Sprint(result.Doubts) != "[{statement}]" {
@@ -84,6 +87,42 @@ func TestTable(t *testing.T) {
 	if got := s.query(s.source, "SELECT p FROM shop.c"); fmt.Sprint(got) != "[[2]]" {
 		t.Errorf("the child has the rows %v", got)
 	}
+	s.holdsOrphans(flags)
+}
+
+// holdsOrphans restores a child whose parent row was deleted since. It must get its name only with the printed command.
+func (s *site) holdsOrphans(flags []string) {
+	s.query(s.source, `CREATE DATABASE late; USE late; CREATE TABLE p (id INT PRIMARY KEY);
+		CREATE TABLE c (p INT PRIMARY KEY, FOREIGN KEY (p) REFERENCES p (id)); CREATE VIEW v AS SELECT p FROM c;
+		CREATE TRIGGER t BEFORE INSERT ON c FOR EACH ROW DO 1;
+		INSERT INTO p VALUES (1), (2), (3); INSERT INTO c VALUES (1), (2); DROP TABLE c; DELETE FROM p WHERE id = 1`)
+	text := s.run(9, nil, slices.Concat(flags, []string{"table", "late.c", "--yes"})...)
+	if got := s.query(s.source, "SHOW TABLES FROM late LIKE 'c'"); len(got) > 0 {
+		s.Fatal("the table has got its name")
+	}
+	_, listing, _ := strings.Cut(text[strings.LastIndex(text, "orphans: "):], "This lists them: ")
+	listing, _, _ = strings.Cut(listing, "\n")
+	if got := s.query(s.source, listing); fmt.Sprint(got) != "[[1]]" {
+		s.Errorf("%s gives %v", listing, got)
+	}
+	// The copy does not hold up applications, and a changed copy gets no name.
+	s.query(s.source, "DELETE FROM late.p WHERE id = 2; INSERT INTO late.p VALUES (2)")
+	copied := "late." + scan.RestoreCopy("c")
+	finish := rig.ReadAdvice(s.T, text).Choose("--resume")
+	with := func(code int) rig.Runner {
+		return func(args ...string) (string, error) { return s.run(code, nil, args...), nil }
+	}
+	s.query(s.source, "INSERT INTO "+copied+" VALUES (3)")
+	rig.Wants(s.T, finish.Follow(with(1), nil), "is gone or has changed")
+	s.query(s.source, "DELETE FROM "+copied+" WHERE p = 3")
+	if text = finish.Follow(with(0), nil); strings.Contains(text, "scratch server") {
+		s.Error("the command has repeated the restore")
+	}
+	if got := s.query(s.source, "SELECT p FROM late.v ORDER BY p"); fmt.Sprint(got) != "[[1] [2]]" {
+		s.Errorf("got the rows %v", got)
+	}
+	rig.Wants(s.T, fmt.Sprint(s.query(s.source, "SHOW CREATE TABLE late.c"),
+		s.query(s.source, "SHOW TRIGGERS FROM late")), "REFERENCES `p`", "t INSERT c")
 }
 
 // TestOldCorruptFile restores databases although a binlog file from before the backup is corrupt.
@@ -110,5 +149,8 @@ func TestOldCorruptFile(t *testing.T) {
 	restore(0, append(strings.Fields(advice), "idle.*")...)
 	if got := s.query(s.source, "SELECT * FROM idle.t, busy.t"); fmt.Sprint(got) != "[[1 2]]" {
 		t.Errorf("got %v", got)
+	}
+	if need.More(t, false, true) {
+		s.holdsOrphans(slices.Concat([]string{"restore", "--server", s.source.Addr(), "--work-dir", s.work}, s.login))
 	}
 }

@@ -95,7 +95,7 @@ func TestMariaTraits(t *testing.T) {
 		CREATE TABLE far (n INT); INSERT INTO far VALUES (4)`)
 	s.awaitArchive()
 	s.must(os.Remove(keys))
-	restored = s.restore(second, "--to", "latest")
+	restored = s.restore(second, "--to", "latest", "--despite", "remote,zone")
 	rig.Wants(t, strings.Join(restored.Doubts.Texts(), "\n"), "`d`.`far2` did not get the engine FEDERATED")
 	if !slices.Equal(restored.Events, []string{"`d`.`purging`", "`d`.`resumed`"}) || len(restored.UnknownEvents) > 0 {
 		t.Errorf("the events %v ran, and %v are unknown", restored.Events, restored.UnknownEvents)

@@ -262,7 +262,7 @@ func stops(t *testing.T, s *site) {
 	s.write(t, "DROP TABLE d.a")
 
 	cmd, end = s.startFrozen(t, "--if-older-than=1ms")
-	s.compare(t, 0, "--if-older-than=1ms").want(t, 0, "another comparison")
+	s.compare(t, 8, "--if-older-than=1ms").want(t, 8, "another comparison", "may hang")
 	must(t, cmd.Process.Signal(os.Interrupt))
 	must(t, cmd.Process.Signal(syscall.SIGCONT))
 	end().want(t, 8, "it was interrupted")

@@ -328,10 +328,10 @@ func TestBackupOfDifferingReplica(t *testing.T) {
 		x := newNightly(t, flavour)
 		login := x.from[2:]
 		compare := slices.Concat([]string{"server", "compare", "two"}, login)
-		create := func(from string) (m backups.Manifest) {
+		create := func(from string, flags ...string) (m backups.Manifest) {
 			x.write("INSERT INTO d.t SELECT MAX(id) + 1 FROM d.t WHERE id < 99")
 			x.awaitArchive()
-			cmd := x.command("create", slices.Concat([]string{"--json", "--from", from}, login)...)
+			cmd := x.command("create", slices.Concat([]string{"--json", "--from", from}, login, flags)...)
 			cmd.Stderr = x.Output()
 			if out, err := cmd.Output(); err != nil || json.Unmarshal(out, &m) != nil {
 				t.Fatalf("%v\n%s", err, out)
@@ -343,7 +343,7 @@ func TestBackupOfDifferingReplica(t *testing.T) {
 		if m := create(x.from[1]); m.Server.Name != "one" || m.Doubt != "" {
 			t.Errorf("the backup of %s has the doubt %q", m.Server.Name, m.Doubt)
 		}
-		rig.Wants(t, create(named(x.two)).Doubt, "its rows differ from those of one in d.t")
+		rig.Wants(t, create(named(x.two), "--despite=backup").Doubt, "its rows differ from those of one in d.t")
 		rig.Execute(t, x.two, "SET sql_log_bin = 0; DELETE FROM d.t WHERE id = 99")
 		rig.Wants(t, fmt.Sprint(x.node.Run(compare...)), "The finding rows_differ of two has ended")
 	}

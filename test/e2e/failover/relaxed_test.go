@@ -38,7 +38,8 @@ func TestRelaxedReplica(t *testing.T) {
 			x.replica.Kill()
 			rig.Restart(t, x.replica)
 			rig.Wants(t, fmt.Sprint(x.n.Run("source", "switch", "db2")), "it has crashed with relaxed syncs")
-			accept := rig.ReadAdvice(t, x.n.Insist("server", "rejoin", "db2")).Choose("accept crashed_relaxed db2")
+			accept := rig.ReadAdvice(t,
+				x.n.Insist("server", "rejoin", "db2", "--despite=crashed_relaxed")).Choose("accept crashed_relaxed db2")
 			x.source.Kill()
 			refusal := rig.ReadAdvice(t, fmt.Sprint(x.n.Run("source", "failover", "--force")))
 			out := refusal.Choose("--despite crashed_relaxed").Follow(x.n.Insisting(), nil)

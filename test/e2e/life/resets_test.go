@@ -196,7 +196,7 @@ func (s *sequence) restore() {
 			c.state, nextSerial())
 		s.tell("restore a backup with the data of %s", c.name)
 		_, err := s.command("restore", "replay", spare.Addr(), "--to", "latest", "--backup-gtids", "server",
-			"--user", "restorer", "--password-file", rig.PasswordFile(s.t, s.t.TempDir()))
+			"--despite", "backup", "--user", "restorer", "--password-file", rig.PasswordFile(s.t, s.t.TempDir()))
 		spare.sql("STOP ALL SLAVES; RESET SLAVE ALL; SET GLOBAL read_only = OFF, GLOBAL server_id = %d", spare.id)
 		s.total[fmt.Sprint("restore succeeds: ", err == nil)]++
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {

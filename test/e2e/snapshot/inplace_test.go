@@ -140,13 +140,15 @@ func (s *site) refusesClones(clone, mistake string) {
 
 	other := s.snapshot(s.source)
 	s.must(os.WriteFile(other+"/kingbus-doubt.txt", []byte("of an earlier recovery"), 0o600))
-	s.leaves(other, 9, "of an earlier recovery", flag, latest, "--dry-run", "--strict")
+	s.leaves(other, 1, "--despite backup", flag, latest)
+	s.leaves(other, 0, "of an earlier recovery", flag, latest, "--dry-run", "--despite", "backup")
+	rig.Wants(s.T, s.run(1, "backup", "create", "--from-dir", other), "--despite backup")
 	s.must(syscall.Mount(other+"/d", other+"/d", "", syscall.MS_BIND, ""))
 	s.leaves(other, 1, "/d is a mount point", flag, latest)
 	s.must(syscall.Unmount(other+"/d", 0))
 	s.must(exec.Command("btrfs", "property", "set", other, "ro", "true").Run())
 	s.leaves(other, 1, "make a writable clone", flag, latest)
-	rig.Wants(s.T, s.run(1, "backup", "create", "--from-dir", other), "make a writable clone")
+	rig.Wants(s.T, s.run(1, "backup", "create", "--from-dir", other, "--despite=backup"), "make a writable clone")
 }
 
 // bytesRead returns how much all processes have read from the device of a server.
@@ -176,7 +178,7 @@ func (s *site) inPlace(clone string, args ...string) (o backup.Outcome) {
 }
 
 func (s *site) restoresServer(clone, mistake string) {
-	goal, want := []string{"--to=latest", "--skip-gtid", mistake, "--strict=false"}, "1,2,3" // a skip is a doubt
+	goal, want := []string{"--to=latest", "--skip-gtid", mistake}, "1,2,3" // that flag accepts its doubt
 	if s.flavour.MariaDB() {
 		goal, want = []string{"--before-gtid", mistake}, "1,2"
 	}
@@ -264,7 +266,7 @@ func (s *site) restoresReplica(clone string) {
 	s.must(exec.Command("cp", "-a", db.DataDir, again).Run())
 	s.query(s.source, "DELETE FROM d.gone")
 	s.awaitArchive()
-	s.leaves(again, 9, "the clone has FULLTEXT indexes", "--in-place", "--to=latest", "--dry-run", "--strict")
+	s.leaves(again, 1, "the clone has FULLTEXT indexes", "--in-place", "--to=latest")
 	if o := s.inPlace(again, "--to=latest", "--variable", shortWords); o.Plan.Left != 1 {
 		s.Errorf("the plan has %d transactions, want 1", o.Plan.Left)
 	}
@@ -293,7 +295,7 @@ func (s *site) doubtsAccount() {
 		code      int
 		idle      time.Duration // between the last commit and the server's last write
 	}{
-		{"CREATE USER fresh", "which changes an account", 9, 0},
+		{"CREATE USER fresh", "which changes an account", 1, 0},
 		{"DO 1", "to replay", 0, time.Minute},
 		{"DO SLEEP(2); INSERT INTO d.t VALUES (90); DELETE FROM d.t WHERE id = 90", "to replay", 0, 0},
 	} {

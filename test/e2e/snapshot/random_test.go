@@ -206,8 +206,18 @@ func (s *site) awaitRows(db *mysqltest.Instance) {
 // restore returns the restored directory or "", and exact if the commands have no doubt.
 func (s *site) restore(x trial, dir string, at time.Time) (restored, result string) {
 	args, said := []string{"--in-place"}, ""
+	// try follows a refusal for a doubt, so that the rows can be compared. The exit code is then that of a late doubt.
+	try := func(args ...string) (code int, out, text string) {
+		if code, out, text = s.try(args...); code != 1 || !strings.Contains(text, "--despite backup\n") {
+			return code, out, text
+		}
+		if code, out, text = s.try(append(args, "--despite", "backup")...); code == 0 {
+			code = 9
+		}
+		return code, out, text
+	}
 	if x.stored {
-		code, out, text := s.try("backup", "create", "--from-dir", dir, "--json", "--strict")
+		code, out, text := try("backup", "create", "--from-dir", dir, "--json")
 		if code == 1 {
 			return "", s.failure(text)
 		}
@@ -219,8 +229,9 @@ func (s *site) restore(x trial, dir string, at time.Time) (restored, result stri
 		args, said, dir = []string{"--backup", made.ID}, text, fmt.Sprint(s.work, "/restored-", numbers.Add(1))
 		s.Cleanup(func() { s.must(os.RemoveAll(dir)) })
 	}
-	code, out, text := s.try(append([]string{
-		"restore", "into", dir, "--to", at.UTC().Format(time.RFC3339Nano), "--json", "--strict",
+	// On MariaDB, the fraction of the time is a doubt of its own.
+	code, out, text := try(append([]string{
+		"restore", "into", dir, "--to", at.UTC().Format(time.RFC3339Nano), "--json", "--despite", "time",
 	}, args...)...)
 	if code == 1 {
 		return "", s.failure(said + text)

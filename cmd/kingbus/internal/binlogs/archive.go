@@ -252,13 +252,14 @@ nodes still have with those of the nodes. This takes as long as reading it does,
 store may charge for it. A node checks only the manifests and sizes of backups. With
 --archive, the command also reads each backup.
 
-The exit code is 4 if something is corrupted, differs or is missing. Otherwise, it is 1 if the
-store has failed to send something. A node that is down is named, and not compared.`,
+The exit code is 4 if something is corrupted, differs or is missing. Otherwise, it is 8 if
+something stays unchecked, because a node is down, or the store has failed to send an object.`,
 		Example: "  kingbus archive verify\n  kingbus archive verify --json",
 		Args:    cobra.NoArgs,
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print the outcome as JSON")
-	cli.StrictFlag(cmd, "there is a warning, or a node is not compared")
+	cli.StrictFlag(cmd, "")
+	cmd.Flags().Lookup("strict").Usage = "no effect: whatever stays unchecked gives the exit code 8"
 	return archiving(p, cmd, func(ctx context.Context, a archived, _ []string) error {
 		shown := cli.NewProgress(p.Stderr, "")
 		defer shown.End()
@@ -281,8 +282,6 @@ store has failed to send something. A node that is down is named, and not compar
 		} else if err := printVerifiedArchive(p.Stdout, v, a.direct != nil); err != nil {
 			return err
 		}
-		p.DoubtIf(v.Warning != "", cli.HasWarnings)
-		p.DoubtIf(v.Nodes != nil && len(v.Nodes.Differences) > 0, "not all nodes were compared")
 		return archiveVerdict(v)
 	})
 }
@@ -329,8 +328,14 @@ func archiveVerdict(v inspect.Verified) error {
 	case v.Nodes != nil && slices.ContainsFunc(v.Nodes.Differences, cli.Compared):
 		return cli.VerifyError(*v.Nodes)
 	case len(v.Unread) > 0:
-		return errors.New("the store has not sent everything, so the archive is not verified. What it has sent is " +
-			"intact. Check the store and the network to it, and run the command again")
+		return cli.WithCode(cli.ExitUnknown, errors.New("the store has not sent everything, so the archive is not "+
+			"verified. What it has sent is intact. Check the store and the network to it, and run the command again"))
+	case v.Nodes != nil && len(v.Nodes.Differences) > 0:
+		return cli.WithCode(cli.ExitUnknown, errors.New("the archive is intact, but not all nodes were compared: "+
+			"start them, and run the command again"))
+	case v.Warning != "":
+		return cli.WithCode(cli.ExitUnknown, errors.New("what the archive has is intact, but it is unknown whether "+
+			"it has its end: see the warning"))
 	}
 	return nil
 }

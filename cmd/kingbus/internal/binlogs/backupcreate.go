@@ -63,7 +63,11 @@ The archive has the TLS keys of the managed servers. A server with a different k
 password, and the command goes on with the next one.
 
 A server that is not managed, is not the source and does not replicate may be a staging server.
-The command warns about it, and restores prefer other backups.
+That is a doubt, too, and restores prefer other backups.
+
+If the only suitable replica may have wrong rows, the command refuses, unless you give
+"--despite backup". If the source may have wrong rows, or a doubt shows only in the copy, it stores
+the backup with that doubt, and exits with 9.
 
 If a copy fails, the command warns, and goes on with the next server. It records each failure
 in the archive, so that the cluster shows the finding backup_failed, and notifies you.
@@ -111,6 +115,13 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 	flags.Var((*bandwidth)(&r.uploadLimit), "upload-bandwidth", "upload at most this `SIZE` per second, as stored")
 	r.scratch.add(flags)
 	out, load := cli.JSONFlag(cmd, p), backupArchiveFlags(cmd, p)
+	despite := cli.DespiteFlag(cmd, p, backupCode)
+	r.cfg.Refuse = func(doubt string) error { return despite.Refuse(newBackupReasons(doubt)...) }
+	stored := func(m backups.Manifest, text string) error {
+		return errors.Join(out.Result(m, text), cli.Unfinished(despite.Open(newBackupReasons(m.Doubt)...),
+			"the backup "+m.ID+" is stored", "Each restore from it needs --despite "+backupCode+
+				". `kingbus check` says how to get a backup without a doubt"))
+	}
 	cli.StrictFlag(cmd, cli.HasWarnings)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := r.setUp(); err != nil {
@@ -139,7 +150,7 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 		r.tempDir = tempDir
 		m, err := r.run(ctx, settings)
 		if other := (*backup.MadeElsewhere)(nil); errors.As(err, &other) {
-			return out.Result(other.Backup, "nothing was copied: "+cli.Printable(other.Error()))
+			return stored(other.Backup, "nothing was copied: "+cli.Printable(other.Error()))
 		}
 		if err != nil && ctx.Err() != nil {
 			err = cmp.Or(noRoom(ctx), errors.New("interrupted"))
@@ -147,9 +158,27 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return cli.WithCode(cli.ExitFailed, fmt.Errorf("no backup was made: %w", err))
 		}
-		return out.Result(m, storedBackupText(m))
+		return stored(m, storedBackupText(m))
 	}
 	return cmd
+}
+
+// backupCode is the code for each doubt about a backup, as in a restore.
+const backupCode = "backup"
+
+func backupReasons(doubts ...string) (reasons []cli.Reason) {
+	for _, text := range doubts {
+		reasons = append(reasons, cli.Reason{Code: backupCode, Text: text})
+	}
+	return reasons
+}
+
+// newBackupReasons is backupReasons for a Manifest.Doubt, which may be "".
+func newBackupReasons(doubt string) []cli.Reason {
+	if doubt == "" {
+		return nil
+	}
+	return backupReasons("the backup " + backups.DoubtText(doubt))
 }
 
 func storedBackupText(m backups.Manifest) string {

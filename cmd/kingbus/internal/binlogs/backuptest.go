@@ -42,10 +42,11 @@ restores the newest one, compares its tables with the recorded checksums, and re
 the binlog if it can.
 
 The result is stored in the archive, where "kingbus check" finds it. The exit code is 4 if the
-test has failed. It is 1 if the command could not test, as without the key or with a full disk. No
-result is stored then. After such attempts at two different backups, later tests begin at the
-second one, so that a lasting obstacle does not stop all tests. The binlog before that backup
-stays unproven.`
+test has failed, and 8 if it could not compare a table, or replay from --from-backup. It is 9 if
+the backup has passed, but keeps a doubt, which "--despite backup" accepts. It is 1 if
+the command could not test, as without the key or with a full disk. No result is stored then.
+After such attempts at two different backups, later tests begin at the second one, so that a
+lasting obstacle does not stop all tests. The binlog before that backup stays unproven.`
 
 func backupTestCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
@@ -65,7 +66,8 @@ func backupTestCommand(p cli.Process) *cobra.Command {
 	var server scratchFlags
 	server.add(cmd.Flags())
 	out, load := cli.JSONFlag(cmd, p), backupArchiveFlags(cmd, p)
-	cli.StrictFlag(cmd, "the test has warnings, replays no binlog, or cannot compare a table")
+	despite := cli.DespiteFlag(cmd, p, backupCode)
+	cli.StrictFlag(cmd, "the test has warnings, or replays no binlog")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		ignore := strings.Join(*ignored, ",")
 		if _, err := backup.ParseIgnored(ignore); err != nil {
@@ -93,7 +95,11 @@ func backupTestCommand(p cli.Process) *cobra.Command {
 			err = out.Data(result)
 		}
 		// The first exit code counts, and a failed test matters most.
-		return cli.WithCode(cli.ExitFailed, errors.Join(run.failed, err, run.trouble))
+		if err = errors.Join(run.failed, err, run.trouble); err != nil {
+			return cli.WithCode(cli.ExitFailed, err)
+		}
+		return errors.Join(cli.Unfinished(despite.Open(run.doubts...), "the test has passed",
+			"`kingbus check` says how to get a backup without a doubt"), run.unchecked)
 	}
 	return cmd
 }
@@ -112,6 +118,9 @@ type backupTests struct {
 	ignore   string
 	// failed has the verdicts of the failed tests, and trouble the other errors after which the run has gone on.
 	failed, trouble error
+	// unchecked says what the tests have left out. doubts are those of the backup that was asked for.
+	unchecked error
+	doubts    []cli.Reason
 	// failedFrom has the backup at which each failed test has begun, by the backup that has failed.
 	failedFrom map[string]string
 }
@@ -153,6 +162,7 @@ func (b *backupTests) test(ctx context.Context, r backup.Request) (t backup.Test
 	defer func() { b.trouble = errors.Join(b.trouble, from.Close()) }()
 	show, end := backupProgress(p)
 	r.Progress = show
+	since := r.Since
 	t, err = from.Test(guarded, r, b.ignore)
 	// The fault may be in the backup that has just failed. A test from before it shows whether this one is sound.
 	if r.Since = b.failedFrom[t.Restored]; err == nil && !t.Passed() && r.Since != "" {
@@ -168,8 +178,11 @@ func (b *backupTests) test(ctx context.Context, r backup.Request) (t backup.Test
 	}
 	p.DoubtIf(len(t.Warnings) > 0, cli.HasWarnings)
 	p.DoubtIf(t.Alone != "" && !r.CatchUp, "the backup was tested without the binlog")
-	p.DoubtIf(slices.ContainsFunc(t.NotCompared, func(d backup.Difference) bool { return d.How != backup.Ignored }),
-		"some tables could not be compared")
+	b.unchecked = errors.Join(b.unchecked, uncheckedBy(t, since))
+	if t.Passed() && !r.CatchUp {
+		doubts, err := from.DoubtsOf(ctx, t.Backup)
+		b.doubts, b.trouble = backupReasons(doubts...), errors.Join(b.trouble, err)
+	}
 	if !t.Passed() && t.Alone == "" {
 		b.failedFrom[t.Backup] = t.Restored
 	}
@@ -183,6 +196,20 @@ func (b *backupTests) test(ctx context.Context, r backup.Request) (t backup.Test
 	b.failed = errors.Join(b.failed, verdict)
 	b.trouble = errors.Join(b.trouble, from.Record(ctx, t), printTested(b.out, t))
 	return t, nil
+}
+
+// uncheckedBy returns the error for what a test has left out, although it was asked to check it. since is the value of
+// --from-backup.
+func uncheckedBy(t backup.Tested, since string) error {
+	switch {
+	case slices.ContainsFunc(t.NotCompared, func(d backup.Difference) bool { return d.How != backup.Ignored }):
+		return cli.WithCode(cli.ExitUnknown, fmt.Errorf(`the test of %s is incomplete: see the lines with "not `+
+			`compared". Make a new backup, or leave these tables out with --ignore-table`, t.Backup))
+	case since != "" && t.Alone != "":
+		return cli.WithCode(cli.ExitUnknown, fmt.Errorf("the binlog from the backup %s on was not tested: %s", since,
+			cli.Printable(t.Alone)))
+	}
+	return nil
 }
 
 func printTested(out io.Writer, t backup.Tested) error {

@@ -75,9 +75,11 @@ func addRestoreFlags(cmd *cobra.Command, p cli.Process) *restoreFlags {
 		"reset or restore of the source begins a new one. Needed only if several histories have the same time "+
 		"or GTIDs")
 	flags.BoolVar(&f.dry, "dry-run", false, "only make the checks, and print the plan")
-	cli.StrictFlag(cmd, cli.NotExact+", or "+cli.WorkLeft)
+	f.replay.despite = cli.DespiteFlag(cmd, p, restore.Kinds...)
+	cli.StrictFlag(cmd, cli.WorkLeft)
 	f.ask, f.fromArchive = cli.AskFlags(cmd, p), restoreArchiveFlags(cmd)
 	f.fromBackup = backupRestoreFlags(cmd, f.replay.out, f.fromArchive)
+	f.fromBackup.despite = f.replay.despite
 	f.tables = tableRestoreFlags(cmd, f.fromBackup, f.ask)
 	cmd.MarkFlagsMutuallyExclusive("to", "before-gtid")
 	p.CompleteFlag(cmd, "to", cobra.FixedCompletions([]string{latest}, cobra.ShellCompDirectiveNoFileComp))
@@ -95,18 +97,34 @@ func (f *restoreFlags) run(cmd *cobra.Command, kind restoreKind) error {
 	if plan.SkipGTIDs, err = skipGTIDs(f.skip); err != nil {
 		return cli.UsageError("--skip-gtid: %w", err)
 	}
+	f.acceptNamed(plan)
 	plan.Server = f.replay.on
 	f.fromBackup.moment, f.fromBackup.into.DryRun = plan, f.dry
 	if kind == ofTables {
 		return f.tables.run(cmd, f.server, f.passwordFile)
 	}
-	if err := refuseFlags(cmd, "needs `kingbus restore table`", "as", "exclude", "yes", "full-replay"); err != nil {
+	err = refuseFlags(cmd, "needs `kingbus restore table`", "as", "exclude", "yes", "full-replay", "resume")
+	if err != nil {
 		return err
 	}
 	if kind == intoDirectory {
 		return f.fromBackup.run(cmd)
 	}
 	return f.runReplay(cmd, plan)
+}
+
+// acceptNamed accepts the doubts whose risks other flags name.
+func (f *restoreFlags) acceptNamed(plan api.PlanRestore) {
+	despite := f.replay.despite
+	if plan.SkipGTIDs != "" {
+		despite.Accept("skip")
+	}
+	if f.fromArchive.end != "" {
+		despite.Accept("archive")
+	}
+	if f.fromBackup.into.Replica { // it gets the rest from the cluster
+		despite.Accept(restore.EndKinds...)
+	}
 }
 
 func (f *restoreFlags) runReplay(cmd *cobra.Command, plan api.PlanRestore) error {
@@ -215,6 +233,7 @@ func (r *restoring) backupGTIDs(value string) (string, error) {
 type restoring struct {
 	p        cli.Process
 	out      cli.Printer
+	despite  *cli.Despite
 	c        remote.Restorer
 	on       api.RestoredServer
 	found    restore.Plan
@@ -225,6 +244,8 @@ type restoring struct {
 	warnings []string          // about the file of the backup
 	// again is the flag with which the same command names the same moment later.
 	again string
+	// refused means that the plan has doubts that are not accepted.
+	refused bool
 }
 
 // Restored is what `kingbus restore --json` prints.
@@ -236,21 +257,22 @@ type Restored struct {
 	Doubts restore.Doubts    `json:"doubts,omitempty"`
 }
 
-// report prints the JSON of a restore that has ended without an error, and otherwise returns err.
+// report prints the JSON of a restore that has ended without an error, or was refused for its doubts. It returns err.
 func (r *restoring) report(err error) error {
-	if err != nil {
+	if err != nil && !r.refused {
 		return err
 	}
-	r.p.DoubtIf(len(r.found.Warnings) > 0, cli.NotExact) // they include the doubts, which an older node does not list
-	r.p.DoubtIf(r.far != nil && len(r.far.Warnings) > 0, cli.WorkLeft)
-	return r.out.Data(Restored{r.address(), r.far != nil, r.found, r.far, r.found.Doubts})
+	noDoubt := func(warning string) bool { return !slices.Contains(r.found.Doubts.Texts(), warning) }
+	r.p.DoubtIf(slices.ContainsFunc(r.found.Warnings, noDoubt), cli.HasWarnings)
+	r.p.DoubtIf(r.far != nil && slices.ContainsFunc(r.far.Warnings, noDoubt), cli.WorkLeft)
+	return errors.Join(err, r.out.Data(Restored{r.address(), r.far != nil, r.found, r.far, r.found.Doubts}))
 }
 
 func (r *restoring) address() string {
 	return mysqlctl.Server{Host: r.on.Host, Port: r.on.Port}.Address()
 }
 
-// plan finds the moment, and prints what the server will have.
+// plan finds the moment, and prints what the server will have. It refuses doubts that are not accepted.
 func (r *restoring) plan(ctx context.Context, ask api.PlanRestore) (err error) {
 	ctx, end := showingSearch(ctx, r.p.Stderr)
 	r.found, err = r.c.Plan(ctx, ask)
@@ -272,7 +294,13 @@ func (r *restoring) plan(ctx context.Context, ask api.PlanRestore) (err error) {
 	w := tabwriter.NewWriter(r.out.Steps(), 0, 8, 2, ' ', 0)
 	fmt.Fprintf(w, "server\t%s, %s %s\n", r.address(), flavour, cli.Printable(r.found.Version))
 	printReplay(w, r.found, r.moment, r.holder())
-	return w.Flush()
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	pinAge(r.despite, ask, r.found)
+	err = r.despite.Refuse(reasonsOf(r.found.Doubts)...)
+	r.refused = err != nil
+	return err
 }
 
 // theArchive holds the binlog of a restore without a node. The nodes may have later transactions.
@@ -348,7 +376,9 @@ func (r *restoring) run(ctx context.Context) error {
 	shown := cli.NewProgress(r.p.Stderr, "transactions")
 	far, err := remote.Replay{
 		Step: r.step, Total: r.found.Left, Again: r.again,
-		Request:  api.RestoreServer{Server: r.on, End: r.found.End, BackupGTIDs: r.backup, SkipGTIDs: r.skip},
+		Request: api.RestoreServer{
+			Server: r.on, End: r.found.End, BackupGTIDs: r.backup, SkipGTIDs: r.skip, Doubts: r.found.Doubts.Inherited(),
+		},
 		Progress: func(done uint64) { shown.Show("replaying", done, r.found.Left) },
 	}.Run(ctx)
 	shown.End()
@@ -362,7 +392,14 @@ func (r *restoring) run(ctx context.Context) error {
 func (r *restoring) step(ctx context.Context, ask api.RestoreServer) (restore.Progress, error) {
 	ctx, end := showingSearch(ctx, r.p.Stderr)
 	defer end()
-	return r.c.Step(ctx, ask)
+	far, err := r.c.Step(ctx, ask)
+	if api.LacksField(err, "doubts") { // during a rolling upgrade
+		ask.Doubts = nil
+		far, err = r.c.Step(ctx, ask)
+		far.Warnings = append(far.Warnings, "the node runs an older kingbus, so the server will not remember its "+
+			"doubts. If it becomes a replica, run `kingbus server compare` before any switchover")
+	}
+	return far, err
 }
 
 func (r *restoring) done(out io.Writer, far restore.Progress) error {

@@ -53,7 +53,7 @@ func restoringWith(t *testing.T, out *bytes.Buffer, answers ...any) (r *restorin
 	return &restoring{
 		p:  cli.Process{Stdout: out, Stderr: io.Discard},
 		c:  remote.NodeRestorer{Client: cli.NewClient(srv.URL, "", nil).Client},
-		on: api.RestoredServer{Host: "r1", Port: 3306}, out: cli.TextTo(out),
+		on: api.RestoredServer{Host: "r1", Port: 3306}, out: cli.TextTo(out), despite: &cli.Despite{},
 	}, asked
 }
 
@@ -89,6 +89,7 @@ func TestRestoreRun(t *testing.T) {
 	r, asked := restoringWith(t, &out, plan,
 		api.Failure{Error: "no leader", Code: api.CodeNoLeader}, restore.Progress{Left: 5},
 		api.Failure{Error: "it restarts", Code: api.CodeInternal}, restore.Progress{Done: true, EventsOff: true})
+	r.despite.Accept("statement")
 	if err := r.plan(t.Context(), api.PlanRestore{Latest: true, BackupGTIDs: restore.AsServer}); err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +98,7 @@ func TestRestoreRun(t *testing.T) {
 	}
 	steps := (*asked)[1:]
 	if len(steps) != 4 || !steps[1].Begin || steps[1].BackupGTIDs != restore.AsServer || steps[2].Begin ||
-		steps[3].Begin {
+		steps[3].Begin || len(steps[3].Doubts) != 1 {
 		t.Errorf("the requests: %+v", steps)
 	}
 	if !strings.Contains(out.String(), "r1:3306 has everything") ||

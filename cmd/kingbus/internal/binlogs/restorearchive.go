@@ -26,8 +26,8 @@ import (
 // UnloggedFlag names the GTIDs that are in no binlog, for a restore and for `kingbus recover`.
 const UnloggedFlag = "unlogged-gtids"
 
-// acceptEndFlag accepts that an archive ends long ago.
-const acceptEndFlag = "accept-archive-end"
+// AcceptEndFlag accepts that an archive ends long ago.
+const AcceptEndFlag = "accept-archive-end"
 
 // archiveRestore has the flags of `kingbus restore --archive`.
 type archiveRestore struct {
@@ -52,7 +52,7 @@ func restoreArchiveFlags(cmd *cobra.Command) *archiveRestore {
 		"docs/limits/upgrade.md")
 	flags.StringVar(&a.end, "archive-end", "", "read the archive only up to the end of this binlog `file`, if later "+
 		"objects are missing or corrupted")
-	flags.BoolVar(&a.accept, acceptEndFlag, false, "with --to latest: have no doubt if the archive ends long ago, "+
+	flags.BoolVar(&a.accept, AcceptEndFlag, false, "with --to latest: have no doubt if the archive ends long ago, "+
 		"as a copy does")
 	return a
 }
@@ -63,7 +63,7 @@ func (a *archiveRestore) check(cmd *cobra.Command, plan api.PlanRestore) (direct
 		if *a != (archiveRestore{}) {
 			return false, cli.UsageError(
 				"--archive-identity-file, --archive-end, --%s, --mysql-listen and --%s need --archive URL",
-				acceptEndFlag, UnloggedFlag,
+				AcceptEndFlag, UnloggedFlag,
 			)
 		}
 		return false, nil

@@ -13,8 +13,11 @@ import (
 
 const restoreHelp = `Point-in-time recovery: restore the data that a MySQL or MariaDB server had at any time.
 
-If requested rows or objects are missing, the exit code is 1. If the result may not be exact, it is 0,
-or 9 with --strict, and the last lines name each doubt. Times without an offset are UTC.
+If requested rows or objects are missing, the exit code is 1. Times without an offset are UTC.
+
+A doubt is a reason why the result may not be exact. A restore refuses a doubt that it knows in
+advance. If a doubt shows only later, it keeps the result, starts and renames nothing, and exits
+with 9. In both cases, it prints how to go on. --despite accepts doubts by their codes.
 
 The forms "restore --into DIR", "restore --table NAME" and "restore --server HOST" work, too.`
 
@@ -49,6 +52,9 @@ it has found, and asks before it copies them.
 
 It never replaces or fills an existing table. So after a TRUNCATE, or to restore an older state
 beside the present one, give the copy another name with --as.
+
+If a doubt shows only in the copies, such as rows without their parents, they keep temporary
+names. The command then prints how to finish with --resume. --yes accepts no doubt.
 
 With --from-dir DIR --in-place, the command takes a writable clone of a volume snapshot instead
 of a backup. It uses the clone up, so no server can start on DIR afterwards.`
@@ -140,7 +146,7 @@ func restoreTableCommand(p cli.Process) *cobra.Command {
 		"ssl-ca": "file with the CA certificates (PEM) that may sign the source's certificate",
 	}, append([]string{
 		"as", "exclude", "yes", "user", "password-file", "server", "ssl-ca", cli.AcceptKey, "backup", "work-dir",
-		"full-replay", "from-dir", "in-place", "confirm-clone", "variable", "wait", "mysqld", "run-as",
+		"full-replay", "resume", "from-dir", "in-place", "confirm-clone", "variable", "wait", "mysqld", "run-as",
 	}, cli.AskSettings...)...)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		f.tables.names = args
@@ -181,8 +187,8 @@ func keepRestoreFlags(cmd *cobra.Command, help map[string]string, own ...string)
 	cmd.ResetFlags()
 	cmd.Flags().SortFlags = false
 	for _, name := range slices.Concat([]string{"to", "before-gtid", "dry-run"}, own, []string{
-		"config", "archive", "archive-identity-file", "archive-end", acceptEndFlag, "skip-gtid", "history",
-		UnloggedFlag, "store-wait", "json", "strict",
+		"config", "archive", "archive-identity-file", "archive-end", AcceptEndFlag, "skip-gtid", "history",
+		UnloggedFlag, "store-wait", "json", "despite", "strict",
 	}) {
 		flag := all.Lookup(name)
 		flag.Usage = cmp.Or(help[name], flag.Usage)

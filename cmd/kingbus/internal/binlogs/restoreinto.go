@@ -18,6 +18,7 @@ import (
 	"kingbus/internal/base/input"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/recovery/restore"
 	"kingbus/internal/settings/config"
 )
 
@@ -25,6 +26,7 @@ import (
 type backupRestore struct {
 	out     cli.Printer
 	archive *archiveRestore
+	despite *cli.Despite
 	scratch scratchFlags
 	into    backup.Into
 	id      string
@@ -150,6 +152,13 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	refused := false
+	request.Refuse = func(p backup.Plan) error {
+		err := b.refuse(p, p.Doubts)
+		refused = err != nil
+		return err
+	}
+	b.into.Accepts = func(doubts restore.Doubts) bool { return len(b.despite.Open(reasonsOf(doubts)...)) == 0 }
 	o, err := from.RestoreInto(ctx, request, b.into)
 	b.endProgress()
 	if b.inPlace && b.into.DryRun && err == nil {
@@ -160,12 +169,29 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 		b.printOutcome(b.out.Steps(), o)
 		printDoubts(b.out.Steps(), o.Doubts)
 	}
-	b.out.Process.DoubtIf(len(o.Doubts)+len(o.Plan.Doubts) > 0, cli.NotExact)
 	b.out.Process.DoubtIf(len(o.XA) > 0 && !b.into.Replica, "XA transactions are still prepared")
-	if o.Done || err == nil {
+	if o.Done || refused || err == nil {
 		err = errors.Join(err, b.out.Data(o))
 	}
-	return cli.WithCode(cli.ExitFailed, errors.Join(backup.OrAlone(err), from.Close()))
+	if err = backup.OrAlone(err); err == nil {
+		err = b.unfinished(o)
+	}
+	return cli.WithCode(cli.ExitFailed, errors.Join(err, from.Close()))
+}
+
+// refuse returns the refusal for some doubts of a plan, or nil.
+func (b *backupRestore) refuse(p backup.Plan, doubts restore.Doubts) error {
+	pinAge(b.despite, b.moment, p.Plan)
+	return b.despite.Refuse(reasonsOf(doubts)...)
+}
+
+// unfinished returns the error for the doubts that have shown during a restore, or nil.
+func (b *backupRestore) unfinished(o backup.Outcome) error {
+	next := ""
+	if o.Start != "" {
+		next = "So " + b.into.Unit + " was not started. To accept that, run:\n  " + o.Start
+	}
+	return cli.Unfinished(b.despite.Open(reasonsOf(o.Doubts)...), o.Dir+" is restored", next)
 }
 
 // archiveSettings returns the archive of the flags, the environment or the settings file.

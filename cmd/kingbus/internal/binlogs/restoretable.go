@@ -1,12 +1,10 @@
 package binlogs
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/signal"
 	"slices"
 	"strings"
@@ -22,8 +20,8 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup"
-	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/search"
@@ -35,6 +33,7 @@ type tableRestore struct {
 	ask    func() (*cli.Client, error)
 	names  []string
 	as     string
+	resume string
 	except []string
 	yes    bool
 	full   bool
@@ -51,12 +50,14 @@ type tableRestore struct {
 // RestoredTables is what `kingbus restore table --json` prints.
 type RestoredTables struct {
 	Server string      `json:"server"`
-	Done   bool        `json:"done"` // false after --dry-run, and if something is missing
+	Done   bool        `json:"done"` // false after --dry-run, with Resume, and if something is missing
 	Drop   *table.Drop `json:"drop,omitempty"`
 	Plan   backup.Plan `json:"plan"`
 	Result *table.Plan `json:"result,omitempty"`
 	// Script is the file with the objects that the operator has to create.
 	Script string `json:"script,omitempty"`
+	// Resume is the file for --resume, if doubts have left the copies under their temporary names.
+	Resume string `json:"resume,omitempty"`
 	// Doubts has all reasons why the result may not be exact.
 	Doubts restore.Doubts `json:"doubts,omitempty"`
 }
@@ -71,6 +72,8 @@ func tableRestoreFlags(cmd *cobra.Command, from *backupRestore, ask func() (*cli
 	flags.BoolVar(&t.yes, "yes", false, "change the source without asking")
 	flags.BoolVar(&t.full, "full-replay", false, "replay the binlog for all tables, and not only for the requested "+
 		"ones and their ancestors")
+	flags.StringVar(&t.resume, "resume", "", "finish a restore that has stopped at a doubt, from the `FILE` that it "+
+		"has named")
 	return t
 }
 
@@ -88,6 +91,9 @@ func (t *tableRestore) run(cmd *cobra.Command, server, passwordFile string) (err
 	ctx, stop := untilSignal(cmd.Context())
 	defer stop()
 	signal.Ignore(syscall.SIGPIPE) // the temporary tables must be removed
+	if t.resume != "" {
+		return cli.WithCode(cli.ExitFailed, t.finishHeld(ctx))
+	}
 	from, err := t.findMoment(ctx, cmd)
 	if err == nil {
 		err = backup.OrAlone(t.restore(ctx, from))
@@ -243,12 +249,17 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 	defer t.endProgress()
 	request.Only, request.FullReplay = t.wanted.Tables(), t.full
 	request.FallsBack = t.fallsBack
+	request.Refuse = func(p backup.Plan) error {
+		t.result.Plan, t.result.Doubts = p, t.concerning(p.Doubts)
+		return t.refused(t.refuse(p, t.result.Doubts))
+	}
 	if t.into.DryRun {
 		if t.result.Plan, err = from.Plan(ctx, request); err != nil {
 			return err
 		}
-		t.result.Doubts = t.result.Plan.Doubts
-		t.out.Process.DoubtIf(len(t.result.Doubts) > 0, cli.NotExact)
+		if err := request.Refuse(t.result.Plan); err != nil {
+			return err
+		}
 		if t.inPlace {
 			defer printDoubts(t.out.Steps(), t.result.Doubts)
 			return t.out.Result(t.result, onlyAStart)
@@ -275,10 +286,10 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 	printWarnings(t.out.Steps(), old.Warnings, old.Doubts)
 	t.result.Plan, t.wanted.Donor = old.Plan, old.Plan.OtherDonor(t.source)
 	t.result.Plan.Warnings = slices.Concat(old.Plan.Warnings, old.Warnings)
-	replayed := slices.DeleteFunc(old.Doubts.About(t.wanted.From), func(d restore.Doubt) bool {
+	replayed := slices.DeleteFunc(t.concerning(old.Doubts), func(d restore.Doubt) bool {
 		return d.Kind == "zone" // the source builds its own indexes
 	})
-	t.result.Doubts = slices.Concat(old.Plan.Doubts, replayed)
+	t.result.Doubts = slices.Concat(t.concerning(old.Plan.Doubts), replayed)
 	printWarnings(t.out.Steps(), replayed.Texts(), nil) // before the question
 	var failed error                                    // it names its server already
 	err = old.On(ctx, func(c mysqlctl.Conn) error {
@@ -286,6 +297,33 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 		return nil
 	})
 	return errors.Join(err, failed, old.Close())
+}
+
+// concerning returns the doubts that may concern a requested table.
+func (t *tableRestore) concerning(doubts restore.Doubts) restore.Doubts {
+	return slices.DeleteFunc(slices.Clone(doubts), func(d restore.Doubt) bool {
+		return !slices.ContainsFunc(t.wanted.Tables(), func(n lexer.TableName) bool {
+			return len(restore.Doubts{d}.About(n)) > 0
+		})
+	})
+}
+
+// refused prints the JSON that goes with a refusal. nil stays nil.
+func (t *tableRestore) refused(err error) error {
+	if err == nil {
+		return nil
+	}
+	return errors.Join(err, t.out.Data(t.result))
+}
+
+// judge returns the refusal for the doubts that are known so far. Without --yes, it asks about them first.
+func (t *tableRestore) judge(ctx context.Context, plan *table.Plan) error {
+	t.endProgress()
+	reasons := reasonsOf(slices.Concat(t.result.Doubts, plan.Doubts))
+	if t.yes {
+		return t.despite.Refuse(reasons...)
+	}
+	return t.despite.Ask(ctx, reasons...)
 }
 
 // wayText describes how a plan replays the binlog.
@@ -332,10 +370,16 @@ func (t *tableRestore) copy(ctx context.Context, old mysqlctl.Conn, show backup.
 	}
 	plan, out := t.result.Result, t.out.Steps()
 	printTables(out, t.source.Name, plan)
+	if !t.inPlace { // a clone is used up, so its rows are copied, and keep their temporary names
+		if err := t.judge(ctx, plan); err != nil {
+			t.result.Doubts = append(t.result.Doubts, plan.Doubts...)
+			return t.refused(err)
+		}
+	}
 	if !t.yes && !cli.Confirmed(ctx, t.out.Process, "yes") {
 		return errors.New("nothing was changed")
 	}
-	plan.Managed = t.onManaged
+	plan.Managed, plan.Accepts = t.onManaged, func() bool { return t.judge(ctx, plan) == nil }
 	shown := len(plan.Warnings)
 	err = plan.Apply(ctx, old, t.onSource, func(step string, done, all uint64) {
 		show(cli.Printable(step), "rows", done, all)
@@ -345,6 +389,9 @@ func (t *tableRestore) copy(ctx context.Context, old mysqlctl.Conn, show backup.
 		return err
 	}
 	printWarnings(out, plan.Warnings[shown:], plan.Doubts)
+	if plan.Held != nil {
+		return t.reportHeld(plan)
+	}
 	return t.report(plan)
 }
 
@@ -353,16 +400,16 @@ func (t *tableRestore) report(plan *table.Plan) error {
 	out, name := t.out.Steps(), cli.Printable(t.wanted.Names(t.wanted.To))
 	t.result.Doubts, t.result.Done = slices.Concat(t.result.Doubts, plan.Doubts), len(plan.Missing) == 0
 	t.saveScript()
-	t.out.Process.DoubtIf(len(t.result.Doubts) > 0, cli.NotExact)
-	t.out.Process.DoubtIf(plan.Script() != "", cli.WorkLeft)
+	t.out.Process.DoubtIf(plan.Script()+t.result.Script != "", cli.WorkLeft)
 	if t.result.Done {
 		kept := ""
 		if n := len(plan.Existing); n > 0 {
 			kept = fmt.Sprintf(", apart from %s that the source still has", cli.Count(uint64(n), "object"))
 		}
 		defer printDoubts(out, t.result.Doubts)
-		return t.out.Result(t.result, fmt.Sprintf("%s is restored on %s%s. The rows were read back and compared",
-			name, t.source.Name, kept))
+		state := name + " is restored on " + t.source.Name
+		return errors.Join(t.out.Result(t.result, state+kept+". The rows were read back and compared"),
+			cli.Unfinished(t.despite.Open(reasonsOf(t.result.Doubts)...), state, ""))
 	}
 	printDoubts(out, t.result.Doubts)
 	for _, missing := range plan.Missing {
@@ -379,17 +426,13 @@ func (t *tableRestore) saveScript() {
 		return
 	}
 	script := t.result.Result.Script()
-	file, err := os.CreateTemp(cmp.Or(t.scratch.workDir, scratch.DefaultParent), "kingbus-by-hand-*.sql")
-	if err == nil {
-		_, err = file.WriteString(script)
-		err = errors.Join(err, file.Close())
-	}
+	file, err := t.saveFile("kingbus-by-hand-*.sql", []byte(script))
 	if err != nil {
 		fmt.Fprintf(t.out.Steps(), "WARNING: %v. The objects to create by hand, as a quoted string: %q\n", err, script)
 		return
 	}
-	t.result.Script = file.Name()
-	fmt.Fprintln(t.out.Steps(), "the objects to create by hand are in", cli.Printable(file.Name()))
+	t.result.Script = file
+	fmt.Fprintln(t.out.Steps(), "the objects to create by hand are in", cli.Printable(file))
 }
 
 func printTables(out io.Writer, server string, plan *table.Plan) {

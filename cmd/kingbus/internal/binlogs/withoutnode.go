@@ -83,7 +83,7 @@ func originFlags(cmd *cobra.Command, p cli.Process, userHelp string) *binlogOrig
 	flags.StringVar(&o.archive.URL, "archive", "", "without a node: s3://BUCKET/PREFIX?region=NAME or file:///DIR")
 	flags.StringVar(&o.archive.IdentityFile, "archive-identity-file", "",
 		"with --archive: file with the private key for an encrypted archive")
-	flags.BoolVar(&o.acceptEnd, acceptEndFlag, false, "with --archive: do not warn if the archive ends before the "+
+	flags.BoolVar(&o.acceptEnd, AcceptEndFlag, false, "with --archive: do not warn if the archive ends before the "+
 		"range, as a copy does")
 	o.ask = cli.AskFlags(cmd, p)
 	return o
@@ -220,7 +220,7 @@ func (o *binlogOrigin) searchCommand() string {
 	}
 	words := []string{"kingbus", "binlog", "search"}
 	if o.acceptEnd {
-		words = append(words, "--"+acceptEndFlag)
+		words = append(words, "--"+AcceptEndFlag)
 	}
 	return o.commandLine(words...)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/base/input"
 )
 
 // Group returns a command that only has subcommands.
@@ -87,17 +86,7 @@ func CheckedListing[T any](p Process, cmd *cobra.Command, op api.Read[T],
 }
 
 // WithFlags returns the user's command line with further flags.
-func WithFlags(args []string, flags string) string {
-	end := slices.Index(args, "--")
-	if end < 0 {
-		end = len(args)
-	}
-	words := slices.Concat([]string{"kingbus"}, args[:end], strings.Fields(flags), args[end:])
-	for i := range words {
-		words[i] = input.Shell(words[i])
-	}
-	return strings.Join(words, " ")
-}
+func WithFlags(args []string, flags string) string { return commandLine(args, strings.Fields(flags)) }
 
 // otherNames has words that people use for subcommands.
 var otherNames = map[string][]string{

@@ -9,6 +9,7 @@
 //   - To print a result, use the [Printer] of [JSONFlag], and for long work a [Progress]. Pass each text from a node
 //     or a server through [Printable].
 //   - To fail, return [UsageError] or [WithCode]. To succeed with a warning, call [Process.DoubtIf].
+//   - If the result may be wrong, follow the rule of [Despite].
 //   - To ask the operator, use [ReadSecret] or [Confirmed].
 //
 // archive.go, comparison.go and encryption.go have the steps and texts that commands of several groups have in common.

@@ -15,8 +15,8 @@ const (
 	ExitRefused = 6 // the cluster does not accept this node
 
 	ExitNotReached = 7 // check: a goal is not reached
-	ExitUnknown    = 8 // check: a goal is unknown; binlog search: matches may be missing
-	ExitDoubt      = 9 // --strict: there is a warning, or work is left
+	ExitUnknown    = 8 // something is unknown or unchecked
+	ExitDoubt      = 9 // the result may be wrong; --strict: there is a warning, or work is left
 )
 
 // ExitCodes is ExitCodeList with its heading.
@@ -24,7 +24,7 @@ const ExitCodes = "Exit codes:\n" + ExitCodeList
 
 // ExitCodeList explains each exit code, for the help and the manual.
 const ExitCodeList = `  0  success, or a clean stop
-  1  the command failed; the message says why
+  1  the command failed, or has refused because its result may be wrong; the message says why
   2  wrong arguments or settings
   3  the storage failed while the node ran (a write or a sync, for example); check the disk before the next start
   4  inspect, verify, archive verify, backup test or server compare found corruption or a difference
@@ -33,8 +33,9 @@ const ExitCodeList = `  0  success, or a clean stop
      is too old; a restart does not help
   7  check: a goal is not reached
   8  check: it is unknown whether a goal is reached; binlog search: matches may be missing;
-     server compare: a table is unverified
-  9  with --strict: the command has finished, but with a warning, or work is left`
+     backup test, archive verify or server compare has left something unchecked
+  9  the command has made its change, but the result may be wrong, and --despite has not accepted that;
+     with --strict also: there is a warning, or work is left`
 
 // exitError is the error of a command, with its exit code.
 type exitError struct {

@@ -24,13 +24,14 @@ type Process struct {
 	// Patience is that of --store-wait, or nil.
 	Patience *store.Patience
 
+	args       []string   // the command line, without the name of the binary
 	completing bool       // a shell asks for completions
 	doubts     *doubtList // for --strict
 }
 
 // ForRun returns the process for one run of a command line. Create the commands from the result.
 func (p Process) ForRun(args []string) Process {
-	p.completing, p.doubts = slices.ContainsFunc(args, isCompletion), &doubtList{}
+	p.args, p.completing, p.doubts = args, slices.ContainsFunc(args, isCompletion), &doubtList{}
 	return p
 }
 

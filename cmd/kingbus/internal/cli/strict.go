@@ -10,8 +10,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// A command can succeed with a doubt, or with work left. It notes that with DoubtIf. With --strict, the exit
-// code is then ExitDoubt. The flag changes neither what a command does nor its standard output.
+// A command can succeed with a warning, or with work left. It notes that with DoubtIf. With --strict, the exit
+// code is then ExitDoubt. The flag changes neither what a command does nor its standard output. A reason why data may
+// be wrong is no such warning: see Despite.
 
 // StrictFlag adds --strict to a command. when completes the help.
 func StrictFlag(cmd *cobra.Command, when string) *bool {
@@ -28,7 +29,6 @@ type doubtList struct {
 const (
 	HasWarnings = "there are warnings"
 	WorkLeft    = "work is left"
-	NotExact    = "the result may not be exact"
 )
 
 // DoubtIf notes a reason for which --strict fails.

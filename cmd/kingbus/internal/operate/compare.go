@@ -189,7 +189,8 @@ func (r *comparing) run(ctx context.Context, args []string) (out Compared, err e
 		return out, err
 	}
 	defer func() { _ = toSource.Close() }() // the connection has only read
-	if err := r.takeTurn(ctx, toSource); err != nil {
+	other, err := r.takeTurn(ctx, toSource)
+	if err != nil {
 		return out, err
 	}
 	before, unrecorded := api.OpListComparisons.Call(ctx, r.c.Client)
@@ -199,6 +200,9 @@ func (r *comparing) run(ctx context.Context, args []string) (out Compared, err e
 	replica, err := r.choose(replicas, before)
 	if err != nil {
 		return out, err
+	}
+	if other != nil {
+		return out, r.leaveTo(*other, replica, before)
 	}
 	toReplica, err := r.dial(ctx, d, replica)
 	if err != nil {
@@ -249,18 +253,51 @@ func (r *comparing) dial(ctx context.Context, d *dialer.Dialer, l fleet.Listed) 
 	return mysqlctl.Patiently(d)(ctx, s)
 }
 
-// takeTurn lets only one of the timers of several machines compare. The lock ends with the connection.
-func (r *comparing) takeTurn(ctx context.Context, source instance.Querier) error {
+// runningComparison is that of another timer. idle is how long its connection to the source has been silent, or in
+// one statement.
+type runningComparison struct {
+	connection string
+	idle       time.Duration
+}
+
+// takeTurn lets only one of the timers of several machines compare. It returns nil if that is this one. The lock ends
+// with the connection.
+func (r *comparing) takeTurn(ctx context.Context, source instance.Querier) (other *runningComparison, _ error) {
 	if r.olderThan == 0 {
-		return nil
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	v, err := instance.Row(ctx, source, "SELECT GET_LOCK('kingbus compare', 0) AS locked")
-	if err == nil && v["locked"] == "0" {
-		return notDue("another comparison with --if-older-than is running")
+	const lock = "'kingbus compare'"
+	v, err := instance.Row(ctx, source, "SELECT GET_LOCK("+lock+", 0) AS locked, IS_USED_LOCK("+lock+") AS holder")
+	if err != nil || v["locked"] != "0" {
+		return nil, err
 	}
-	return err
+	other = &runningComparison{connection: v["holder"]}
+	// Each account sees its own connections. If this one is hidden, only the age of the last result tells.
+	v, _ = instance.Row(ctx, source, "SELECT time AS idle FROM information_schema.processlist WHERE id = "+
+		instance.Literal(other.connection))
+	other.idle, _ = time.ParseDuration(v["idle"] + "s")
+	return other, nil
+}
+
+// hungAfter is far longer than a step of a comparison, and shorter than the default wait_timeout.
+const hungAfter = 6 * time.Hour
+
+// leaveTo ends a run that is due while another comparison runs. That is usual with several timers, unless the other
+// one hangs, or the replica has missed a whole turn.
+func (r *comparing) leaveTo(other runningComparison, due fleet.Listed, before []roster.Compared) error {
+	const running = "another comparison with --if-older-than is running"
+	overdue := slices.ContainsFunc(before, func(c roster.Compared) bool {
+		return c.Server == due.Name && c.Last != nil && !c.Last.LastFull.IsZero() &&
+			time.Since(c.Last.LastFull) > 2*r.olderThan
+	})
+	if !overdue && other.idle < min(hungAfter, r.olderThan) {
+		return notDue(running)
+	}
+	return cli.WithCode(cli.ExitUnknown, fmt.Errorf("%s was not compared, although that is overdue: %s, and may hang. "+
+		"It has the connection %s at the source. End that comparison, and run the command again", due.Name, running,
+		other.connection))
 }
 
 // choose returns the replica to compare.

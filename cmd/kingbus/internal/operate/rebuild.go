@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
 )
 
 // dryRun prints the plan of the rewind or the rebuild that run would begin.
@@ -33,7 +34,8 @@ func (r rejoining) dryRun(ctx context.Context) error {
 	}
 	printRebuildWarnings(r.out.Process, plan)
 	r.out.Process.DoubtIf(plan.From == "" && !r.rewind, r.name+" would not be rebuilt")
-	return r.out.Result(plan, rebuildPlanText(r.name, plan)+unchanged)
+	return errors.Join(r.out.Result(plan, rebuildPlanText(r.name, plan)+unchanged),
+		r.despite.Refuse(rebuildReasons(plan)...))
 }
 
 // copiesInstead reports whether a server with nothing to rewind would be rebuilt, as when it lacks imported rows.
@@ -65,8 +67,8 @@ func (r rejoining) forceCopy(ctx context.Context) error {
 		return err
 	}
 	r.printStep(rebuildPlanText(r.name, plan))
-	if !confirmRebuild(r.out.Process, r.name, plan, true) {
-		return errors.New("nothing was changed")
+	if err := r.confirm(plan, errors.New("nothing was changed")); err != nil {
+		return err
 	}
 	if !plan.Errant.IsEmpty() { // they can be saved only from a read-only server
 		if err := r.rejoin(ctx); err != nil && !api.HasCode(err, api.CodeSurplus) {
@@ -96,6 +98,21 @@ func rebuildPlanText(name string, plan rejoin.Rebuild) string {
 
 func printRebuildWarnings(p cli.Process, plan rejoin.Rebuild) {
 	for _, warning := range plan.Warnings {
-		fmt.Fprintln(p.Warnings(), "warning:", cli.Printable(warning))
+		fmt.Fprintln(p.Stderr, "warning:", cli.Printable(warning))
 	}
+}
+
+// rebuildReasons returns the doubts of a plan that `kingbus finding accept` has not accepted.
+func rebuildReasons(plan rejoin.Rebuild) (reasons []cli.Reason) {
+	if len(plan.Doubts) == 0 { // an older node sends no codes
+		for _, warning := range plan.Warnings {
+			reasons = append(reasons, cli.Reason{Code: health.UnverifiedCopy, Text: warning})
+		}
+	}
+	for _, d := range plan.Doubts {
+		if !d.Accepted {
+			reasons = append(reasons, cli.Reason{Code: d.Code, Text: d.Text})
+		}
+	}
+	return reasons
 }

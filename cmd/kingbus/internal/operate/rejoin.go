@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"strings"
 
@@ -39,8 +41,8 @@ lists the errant transactions, and asks whether to rebuild.
 
 kingbus does not copy from a server with a replication filter, a delay, or tables of another
 engine than InnoDB, because the copy would lack rows. If it cannot check that, the command asks
-you at a terminal, even with --rebuild. Without a terminal, --rebuild only warns, and makes the
-copy.
+you at a terminal, even with --rebuild. Without a terminal, it refuses, and prints the command
+with --despite that accepts the risk.
 
 A server also needs a rebuild if replication cannot bring it up to date: if it lacks rows that
 were imported into the source, as by a dump that sets gtid_purged, or cannot continue after
@@ -61,9 +63,11 @@ func serverRejoinCommand(p cli.Process) *cobra.Command {
 	rewind := cmd.Flags().Bool("rewind", false, "save and remove its errant transactions, without a copy")
 	dryRun := cmd.Flags().Bool("dry-run", false, "with --rewind or --rebuild: only print the plan or the refusal")
 	out := cli.JSONFlag(cmd, p)
-	cli.StrictFlag(cmd, "--rebuild alone makes no copy, or the rows of the server may be wrong")
+	despite := cli.DespiteFlag(cmd, p)
+	cli.StrictFlag(cmd, "--rebuild alone makes no copy, or the state of the server is unknown afterwards")
 	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
 		r := rejoining{c: c, out: out, name: args[0], rewind: *rewind, rebuild: *rebuild, force: *force}
+		r.despite, r.copied = despite, new(bool)
 		switch {
 		case r.force && (!r.rebuild || r.rewind):
 			return cli.UsageError("--force-copy needs --rebuild, and cannot be combined with --rewind")
@@ -83,6 +87,8 @@ type rejoining struct {
 	name            string
 	rewind, rebuild bool
 	force           bool
+	despite         *cli.Despite
+	copied          *bool // a copy was begun
 }
 
 // Rejoined is the JSON of `server rejoin` after a rewind.
@@ -122,10 +128,27 @@ func (r rejoining) run(ctx context.Context) error {
 	}
 	server, unknown := describeServer(ctx, r.c, r.name)
 	r.out.Process.DoubtIf(unknown != nil, "the state of "+r.name+" is unknown")
-	for _, f := range server.Findings {
-		r.out.Process.DoubtIf(f.ID == health.CrashedRelaxed && !f.Accepted, r.name+" may have lost rows in a crash")
+	result := r.name + " is a replica of kingbus"
+	if err := r.print(result, server.rejoined(), unknown, rewound); err != nil {
+		return err
 	}
-	result, changes := r.name+" is a replica of kingbus", server.rejoined()
+	return cli.Unfinished(r.despite.Open(r.wrongRows(server.Findings)...), result,
+		"`kingbus check` says how to repair it, or how to accept that")
+}
+
+// wrongRows returns why the rows of a server that replicates again may be wrong. A difference counts only if the
+// operator has asked for a rebuild, and has got none.
+func (r rejoining) wrongRows(findings health.Findings) (reasons []cli.Reason) {
+	for _, f := range findings.Open() {
+		differs := f.ID == health.RowsDiffer || f.ID == health.MissingTables
+		if f.ID == health.CrashedRelaxed || differs && r.rebuild && !*r.copied {
+			reasons = append(reasons, cli.Reason{Code: f.ID, Text: f.Text})
+		}
+	}
+	return reasons
+}
+
+func (r rejoining) print(result string, changes []string, unknown error, rewound roster.Rewind) error {
 	if rewound.ID == 0 {
 		return writeChanges(r.out, result, changes, unknown)
 	}
@@ -150,10 +173,13 @@ func (r rejoining) replaceData(ctx context.Context, cause error) error {
 		return cause
 	}
 	fmt.Fprintln(p.Stderr, cause)
-	plan, err := api.OpPlanRebuild.Call(ctx, r.c.Client, r.name) // an older node has no plan
-	if r.rebuild || !api.HasCode(err, api.CodeConflict) {
-		if !confirmRebuild(p, r.name, plan, r.rebuild) {
-			return cause
+	plan, err := api.OpPlanRebuild.Call(ctx, r.c.Client, r.name)
+	failure, answered := errors.AsType[*api.Error](err)
+	older := answered && (failure.Status == http.StatusMethodNotAllowed || failure.Status == http.StatusNotFound)
+	// An older node has no plan. After any other error, the doubts about the donor are unknown.
+	if err == nil || older || r.rebuild && api.HasCode(err, api.CodeConflict) {
+		if err := r.confirm(plan, cause); err != nil {
+			return err
 		}
 		err = r.copy(ctx, api.RebuildServer{})
 	}
@@ -166,13 +192,22 @@ func (r rejoining) replaceData(ctx context.Context, cause error) error {
 // rebuildWord is the answer that confirms the replacement of a server's data.
 const rebuildWord = "rebuild"
 
-// confirmRebuild prints the warnings of a plan, and asks. With --rebuild, it asks only about warnings, and only
-// at a terminal.
-func confirmRebuild(p cli.Process, name string, plan rejoin.Rebuild, rebuild bool) bool {
+// confirm returns nil if the data of the server may be replaced, and declined if the operator says no. With --rebuild,
+// it asks only about doubts that are not accepted. Without a terminal, it refuses those.
+func (r rejoining) confirm(plan rejoin.Rebuild, declined error) error {
+	p := r.out.Process
 	printRebuildWarnings(p, plan)
-	if rebuild && (len(plan.Warnings) == 0 || !cli.IsTerminal(p.Stdin)) {
-		return true
+	if refusal := r.despite.Refuse(rebuildReasons(plan)...); r.rebuild && (refusal == nil || !cli.IsTerminal(p.Stdin)) {
+		return refusal
 	}
+	if !confirmRebuild(p, r.name, plan) {
+		return declined
+	}
+	return nil
+}
+
+// confirmRebuild asks.
+func confirmRebuild(p cli.Process, name string, plan rejoin.Rebuild) bool {
 	fmt.Fprintf(p.Stderr, "\nALL DATA of %s will be replaced with a copy of %s. Its errant transactions are "+
 		"saved first.\nType %q to confirm: ", name, cli.Printable(cmp.Or(plan.From, "another server")), rebuildWord)
 	answer, _ := bufio.NewReader(p.Stdin).ReadString('\n') // if reading fails, the answer differs from the word
@@ -194,6 +229,7 @@ func (r rejoining) rejoin(ctx context.Context) error {
 }
 
 func (r rejoining) copy(ctx context.Context, ask api.RebuildServer) error {
+	*r.copied = true
 	return cli.WatchSteps(r.out.Process).During("rebuilding "+r.name, func() error {
 		return r.server().Rebuild(ctx, ask, r.saveErrant, r.printStep)
 	})

@@ -13,7 +13,7 @@ import (
 func TestRebuildDeclined(t *testing.T) {
 	var out bytes.Buffer
 	p := cli.Process{Stdin: strings.NewReader("yes\n"), Stderr: &out}
-	if confirmRebuild(p, "db1", rejoin.Rebuild{}, false) || !strings.Contains(out.String(), "not confirmed") {
+	if confirmRebuild(p, "db1", rejoin.Rebuild{}) || !strings.Contains(out.String(), "not confirmed") {
 		t.Error(&out)
 	}
 }

@@ -50,9 +50,10 @@ that no node of the old one can join by accident. To use the other remaining nod
 again with empty data directories.
 
 The archive, the long-term copy of the binlog, may reach further than this node. The new cluster
-would overwrite that part. So the command compares both, and refuses if the archive has whole
-files that this node lacks. If only a part of a file is at stake, it warns you. To keep what the
-archive has, use --from-archive instead.
+would overwrite that part. So the command compares both, and refuses if the archive has
+anything that this node lacks, or cannot be read. To keep what the archive has, use --from-archive
+instead. The command also refuses a corrupt log, and an incomplete archive. It then prints the
+command with --despite that accepts the loss.
 
 If all nodes are lost, give --from-archive and an empty data directory. The new cluster then
 begins with the binlog and the settings in the archive, and replicas can continue from it. This
@@ -86,16 +87,20 @@ func recoverCommand(p cli.Process) *cobra.Command {
 	yes := cmd.Flags().Bool(recoverFlag, false, "do not ask for confirmation; for scripts")
 	cmd.Flags().BoolVar(yes, "yes", false, "the same as --"+recoverFlag)
 	dry := cli.DryRunFlag(cmd)
-	cli.StrictFlag(cmd, "the plan shows lost or corrupt data")
+	despite := cli.DespiteFlag(cmd, p, newerCode, corruptCode, incompleteCode)
+	cli.StrictFlag(cmd, "settings of the lost cluster are missing")
 	asJSON := cmd.Flags().Bool("json", false, "print the plan, and whether it was done, as JSON, "+
 		"and the next steps on standard error; changes nothing without --yes")
 	url := cmd.Flags().String("from-archive", "", "all nodes are lost: begin with what this archive has, like "+
 		"s3://BUCKET/PREFIX or file:///DIR")
-	discard := cmd.Flags().Bool(discardFlag, false, "recover this data directory although the archive has later files")
+	discard := cmd.Flags().Bool(discardFlag, false, "the same as --despite "+newerCode)
 	lost := archiveFlags(cmd)
 	machine := initFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		r := recoverer{p: p, confirmed: *yes, dry: *dry, asJSON: *asJSON, discard: *discard}
+		r := recoverer{p: p, confirmed: *yes, dry: *dry, asJSON: *asJSON, despite: despite}
+		if *discard {
+			despite.Accept(newerCode)
+		}
 		if r.lost, err = lost(*url != ""); err != nil {
 			return err
 		}
@@ -199,7 +204,8 @@ type recoverer struct {
 	confirmed bool // confirmed by the flag
 	dry       bool // outranks confirmed
 	asJSON    bool // standard output is only for the report
-	discard   bool // later files in the archive may be replaced
+	despite   *cli.Despite
+	reasons   []cli.Reason // why data may be lost, apart from what no node can know
 	lost      archiveOptions
 	machine   *newMachine // nil without --init
 	plan      stream.RecoverPlan
@@ -209,8 +215,11 @@ type recoverer struct {
 
 func (r *recoverer) confirm(plan stream.RecoverPlan) bool {
 	r.plan = plan
-	r.p.DoubtIf(plan.LostTo > plan.Last || len(plan.Damaged)+len(plan.Unreadable) > 0, "a part of the log is corrupt")
-	r.p.DoubtIf(r.archive.Ahead || r.archive.Error != "", "the archive may have more than this node")
+	r.reasons = staleReasons(r.archive)
+	if plan.LostTo > plan.Last || len(plan.Damaged)+len(plan.Unreadable) > 0 {
+		r.reasons = append(r.reasons, cli.Reason{Code: corruptCode, Text: "a part of this node's log is corrupt. " +
+			"The plan says what is lost, which another node or the archive may still have"})
+	}
 	if !r.asJSON {
 		if _, err := io.WriteString(r.p.Stdout, planText(r.dir, plan)+comparisonText(r.archive)); err != nil {
 			r.refusal = fmt.Errorf("nothing was changed, because the plan could not be shown: %w", err)
@@ -219,15 +228,14 @@ func (r *recoverer) confirm(plan stream.RecoverPlan) bool {
 	} else if r.archive.Ahead || r.archive.Error != "" {
 		fmt.Fprint(r.p.Stderr, comparisonText(r.archive))
 	}
-	if !r.discard {
-		r.refusal = staleError(r.archive)
-	}
-	return r.refusal == nil && r.agreed()
+	return r.agreed()
 }
 
 // agreed reports whether the user confirms the plan. Otherwise, refusal says why not, except in a dry run.
 func (r *recoverer) agreed() bool {
-	switch {
+	switch r.refusal = r.despite.Refuse(r.reasons...); {
+	case r.refusal != nil:
+		return false
 	case r.dry:
 		fmt.Fprintln(r.p.Stderr, "nothing was changed")
 		return false

@@ -111,8 +111,11 @@ func (r *recoverer) describe(ctx context.Context, from *archive.Archive, found d
 		report.Incomplete = append(report.Incomplete, inspect.Damage{File: l.File, Error: l.Text})
 	}
 	report.Missing, report.Warning = inspect.Gaps(from.Files(), nil), found.Doubt
-	r.p.DoubtIf(len(report.Damaged)+len(report.Incomplete)+len(report.Missing) > 0 || report.Warning != "" ||
-		!report.Settings, "the archive may be incomplete")
+	if len(report.Damaged)+len(report.Incomplete)+len(report.Missing) > 0 || report.Warning != "" {
+		r.reasons = []cli.Reason{{Code: incompleteCode, Text: "the archive may lack a part of the binlog, which the " +
+			"plan names. If this is a copy, look for a better one"}}
+	}
+	r.p.DoubtIf(!report.Settings, "the archive lacks the settings of the cluster")
 	return report
 }
 
@@ -331,7 +334,7 @@ func archivedSteps(r RecoveredArchive) string {
 	if r.restores() {
 		steps = append(steps, "On the machine of "+cli.Printable(r.NewSource)+
 			", restore the data, and start the server: "+
-			"`kingbus restore into DIR --to latest --archive "+input.Shell(r.Archive)+
+			"`kingbus restore into DIR --to latest"+r.endFlags()+" --archive "+input.Shell(r.Archive)+
 			" --archive-identity-file KEY`.")
 	}
 	steps = append(steps, r.sourceSteps()...)
@@ -346,6 +349,15 @@ func archivedSteps(r RecoveredArchive) string {
 		text += fmt.Sprintf("%d. %s\n", i+1, step)
 	}
 	return text
+}
+
+// endFlags returns the flags with which a restore accepts the end of the archive. That is where the cluster was lost,
+// and the plan has shown it.
+func (r RecoveredArchive) endFlags() string {
+	if r.Warning != "" {
+		return " --despite archive"
+	}
+	return " --" + binlogs.AcceptEndFlag
 }
 
 // restores reports whether the new source can get its data from a backup in the archive.

@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"errors"
 	"fmt"
 
 	"kingbus/cmd/kingbus/internal/cli"
@@ -11,7 +10,7 @@ import (
 // A recovered cluster replaces the archive's binlog from its own end on. So `recover` compares the
 // data folder with the archive first.
 
-// discardFlag is the flag that allows a recovery although the archive has later files.
+// discardFlag is the flag that allows a recovery although the archive has later commits.
 const discardFlag = "discard-newer-archived-files"
 
 // comparisonText returns a paragraph for the plan.
@@ -33,11 +32,23 @@ transactions again only if the source still has them. To keep them, use
 	return ""
 }
 
-// staleError returns an error if the archive has later files than the node.
-func staleError(e disaster.Comparison) error {
-	if !e.Stale() {
-		return nil
+// The codes for --despite.
+const (
+	newerCode      = "newer_archive"
+	corruptCode    = "corrupt"
+	incompleteCode = "incomplete_archive"
+)
+
+// staleReasons returns why the new cluster may replace commits in the archive.
+func staleReasons(e disaster.Comparison) []cli.Reason {
+	const keep = ". To keep them, use --from-archive with an empty data directory"
+	switch {
+	case e.Ahead:
+		return []cli.Reason{{Code: newerCode, Text: "the archive ends at " + e.End.String() + ", after this data " +
+			"directory, and the new cluster would replace the commits in between" + keep}}
+	case e.Error != "":
+		return []cli.Reason{{Code: newerCode, Text: "the archive cannot be read, so it may have later commits, which " +
+			"the new cluster would replace. Make it readable, and run the command again"}}
 	}
-	return errors.New("nothing was changed: the archive has " + cli.Count(e.LaterFiles, "binlog file") + " after " +
-		"the end of this data directory. Use --from-archive with an empty data directory, or give --" + discardFlag)
+	return nil
 }

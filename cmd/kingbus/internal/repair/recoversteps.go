@@ -66,7 +66,7 @@ func (m *newMachine) steps(r RecoveredArchive, lost disaster.Site, maria bool) (
 	add(join, here, m.Command("node token")+" | ssh MACHINE "+cli.JoinLine(net.JoinHostPort(here, port)))
 	site := siteSteps{m: m, here: here, source: lost.Source, replicas: lost.Replicas, maria: maria, add: add}
 	if r.restores() {
-		site.restoreSource()
+		site.restoreSource(r)
 	}
 	for _, text := range slices.Concat(r.sourceSteps(), r.settingSteps()) {
 		add(strings.TrimSuffix(text, "."), "")
@@ -119,10 +119,11 @@ func (s siteSteps) restore() string {
 	return "kingbus restore into /var/lib/mysql --to latest --start " + s.unit()
 }
 
-func (s siteSteps) restoreSource() {
+func (s siteSteps) restoreSource(r RecoveredArchive) {
 	restore, purpose := s.restore(), "Unless the source still has its data, restore it, and give it the settings "+
 		"that the backup has saved. The paths and the unit are Debian's. --bind-address opens a server that listens "+
 		"only on loopback"
+	restore += r.endFlags()
 	if s.source.Host != s.here || s.m.Machine.Settings != s.m.Process.Settings { // no settings there name the archive
 		restore += " --archive " + input.Shell(s.m.cfg.Archive.URL) + " --archive-identity-file archive.key"
 		purpose += ". That machine needs the archive and its key"

@@ -3,6 +3,7 @@ package table
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -42,14 +43,22 @@ func (p *Plan) Apply(ctx context.Context, restored mysqlctl.Conn, source Source,
 		if err := p.createTables(now); err != nil {
 			return err
 		}
-		for _, first := range []bool{true, false} {
-			tables := slices.DeleteFunc(slices.Clone(p.Tables), func(t *Table) bool { return t.first != first })
-			if err := p.restore(tables, old, now, progress); err != nil {
-				return err
-			}
+		last, err := p.fillAll(old, now, progress)
+		if err != nil {
+			return err
+		}
+		p.review(*old, *now, progress)
+		now.exec(p.sessionOf(nil))
+		if p.Accepts != nil && !p.Accepts() {
+			err = p.hold(last, now)
+			begun = err != nil
+			return err
+		}
+		if err := p.name(last, now, progress); err != nil {
+			return err
 		}
 		begun = false
-		return p.complete(old, now, progress)
+		return p.complete(now)
 	})
 	if !begun {
 		return err
@@ -70,8 +79,8 @@ func (p *Plan) Apply(ctx context.Context, restored mysqlctl.Conn, source Source,
 	return fmt.Errorf("%w. The temporary tables were removed", err)
 }
 
-// clean waits until no other restore uses the database, and drops the temporary tables of interrupted ones.
-func (p *Plan) clean(s *session, wait time.Duration) {
+// lock waits until no other restore uses the database.
+func (p *Plan) lock(s *session, wait time.Duration) {
 	database := p.request.To.Schema
 	lock := fmt.Sprintf("SELECT GET_LOCK('%s%.8x', %.0f) AS got, IS_USED_LOCK('%[1]s%.8[2]x') AS holder",
 		temporaryPrefix, sha256.Sum256([]byte(database)), wait.Seconds())
@@ -79,6 +88,12 @@ func (p *Plan) clean(s *session, wait time.Duration) {
 		s.err = fmt.Errorf("another restore writes into %s, in connection %s: wait for its end", database,
 			row["holder"])
 	}
+}
+
+// clean takes the lock, and drops the temporary tables of earlier restores.
+func (p *Plan) clean(s *session, wait time.Duration) {
+	database := p.request.To.Schema
+	p.lock(s, wait)
 	for _, row := range s.about("TABLES", "TABLE_SCHEMA", database, "") {
 		if name := row["TABLE_NAME"]; isTemporary(name) {
 			s.exec("USE "+lexer.QuoteName(database), "DROP TABLE "+lexer.QuoteName(name))
@@ -86,8 +101,22 @@ func (p *Plan) clean(s *session, wait time.Duration) {
 	}
 }
 
-// restore creates some tables. They appear together.
-func (p *Plan) restore(tables []*Table, old, now *session, progress Progress) error {
+// fillAll fills the temporary tables, and returns those that still need their names. A table that the definitions of
+// others need gets its name before those can be created.
+func (p *Plan) fillAll(old, now *session, progress Progress) (last []*Table, _ error) {
+	first := slices.DeleteFunc(slices.Clone(p.Tables), func(t *Table) bool { return !t.first })
+	last = slices.DeleteFunc(slices.Clone(p.Tables), func(t *Table) bool { return t.first })
+	if err := p.fill(first, old, now, progress); err != nil || len(last) == 0 {
+		return first, err
+	}
+	if err := p.name(first, now, progress); err != nil {
+		return nil, err
+	}
+	return last, p.fill(last, old, now, progress)
+}
+
+// fill gives some temporary tables their rows and their triggers.
+func (p *Plan) fill(tables []*Table, old, now *session, progress Progress) error {
 	for _, t := range tables {
 		if !t.late {
 			continue
@@ -96,25 +125,38 @@ func (p *Plan) restore(tables []*Table, old, now *session, progress Progress) er
 			return fmt.Errorf("%s: %w", t.to, err)
 		}
 	}
-	var renames []string
 	for _, t := range tables {
-		renames = append(renames, t.temporary.Quoted()+" TO "+t.to.Quoted())
 		if err := p.copyRows(t, old, now, progress); err != nil {
 			return fmt.Errorf("%s: %w", t.to, err)
 		}
 	}
 	for _, t := range tables {
-		progress("completing "+t.As+"; this waits for open transactions on related tables", 0, 0)
 		for _, trigger := range t.Triggers {
 			p.create(now, trigger)
 		}
+		if now.err != nil {
+			return p.incomplete(t, now.err)
+		}
+	}
+	return nil
+}
+
+func (p *Plan) incomplete(t *Table, err error) error {
+	return fmt.Errorf("%s: %w. %s restores the rows without triggers and foreign keys", t.to, err, p.request.example())
+}
+
+// name gives some filled tables their foreign keys and their names. They appear together.
+func (p *Plan) name(tables []*Table, now *session, progress Progress) error {
+	var renames []string
+	for _, t := range tables {
+		progress("completing "+t.As+"; this waits for open transactions on related tables", 0, 0)
 		if len(t.addKeys) > 0 {
 			t.define(now, t.alter(t.addKeys...))
 		}
 		if now.err != nil {
-			return fmt.Errorf("%s: %w. %s restores the rows without triggers and foreign keys",
-				t.to, now.err, p.request.example())
+			return p.incomplete(t, now.err)
 		}
+		renames, t.named = append(renames, t.temporary.Quoted()+" TO "+t.to.Quoted()), true
 	}
 	if len(renames) > 0 {
 		now.exec("RENAME TABLE " + strings.Join(renames, ", "))
@@ -125,14 +167,28 @@ func (p *Plan) restore(tables []*Table, old, now *session, progress Progress) er
 	return now.err
 }
 
+// current returns the name under which the source has a table now.
+func (p *Plan) current(n lexer.TableName) lexer.TableName {
+	if i := slices.IndexFunc(p.Tables, func(t *Table) bool { return t.to == n && !t.named }); i >= 0 {
+		return p.Tables[i].temporary
+	}
+	return n
+}
+
 // complete does what follows the tables.
-func (p *Plan) complete(old, now *session, progress Progress) error {
+func (p *Plan) complete(now *session) error {
 	created := p.createPrograms(now)
 	if now.err != nil {
-		return fmt.Errorf("%w. The tables are restored; the same command creates the rest", now.err)
+		return fmt.Errorf("%w. The tables are restored; the same command without --resume creates the rest", now.err)
 	}
-	now.exec(p.sessionOf(nil))
-	now.setZone(utc) // like the restored server
-	p.review(*old, *now, created, progress)
+	for _, n := range p.views {
+		is := func(program Program) bool { return program.name == n && program.Kind == "view" }
+		if slices.ContainsFunc(p.Programs, is) && !slices.ContainsFunc(created, is) {
+			continue // it is in Missing
+		}
+		if err := now.tryView(n); err != nil {
+			p.doubt("dependency", "the view %s cannot be read: %v", n, errors.Unwrap(err))
+		}
+	}
 	return nil
 }

@@ -2,7 +2,6 @@ package table
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -34,6 +33,8 @@ var programViews = []struct{ view, schema, name, body, kind string }{
 type catalogue struct {
 	*session
 	databases map[string]map[object]bool
+	// planned are the objects that the restore is about to give the server.
+	planned map[object]bool
 }
 
 func (c catalogue) has(o object) bool {
@@ -50,7 +51,7 @@ func (c catalogue) has(o object) bool {
 		}
 		c.databases[o.Schema] = all
 	}
-	return c.databases[o.Schema][o]
+	return c.databases[o.Schema][o] || c.planned[o]
 }
 
 // namesIn returns all that may be the name of a table or a routine in a program of a database.
@@ -90,19 +91,30 @@ type review struct {
 
 const unseen = "The source lacks it, or the account cannot see it"
 
-// review adds the doubts about a complete restore. It does not fail, because nothing can be taken back by now.
-func (p *Plan) review(old, now session, programs []Program, progress Progress) {
+// review adds the doubts about the filled copies, before they get their names. It does not fail, so that the copies
+// are kept.
+func (p *Plan) review(old, now session, progress Progress) {
 	r := review{
-		p, catalogue{&old, map[string]map[object]bool{}}, catalogue{&now, map[string]map[object]bool{}},
+		p, catalogue{&old, map[string]map[object]bool{}, nil},
+		catalogue{&now, map[string]map[object]bool{}, map[object]bool{}},
 		map[string]bool{}, map[lexer.TableName]bool{},
 	}
 	progress("comparing the definitions, and looking at related objects", 0, 0)
+	now.exec(p.sessionOf(nil))
+	now.setZone(utc) // like the restored server
+	programs := p.allPrograms()
 	for _, program := range programs {
+		r.now.planned[object{strings.ToUpper(program.Kind), program.name}] = true
+		if program.Kind == "view" {
+			r.now.planned[object{"TABLE", program.name}] = true
+		}
+	}
+	for _, program := range p.Programs {
 		r.created[program.name] = program.Kind != "event"
 	}
 	for _, t := range p.Tables {
 		p.compareDefinition(&old, &now, t)
-		r.created[t.to], programs = true, slices.Concat(programs, t.Triggers)
+		r.created[t.to], r.now.planned[object{"TABLE", t.to}] = true, true
 	}
 	if !p.request.beside() {
 		for _, row := range old.rows("SELECT SCHEMA_NAME AS n FROM information_schema.SCHEMATA WHERE SCHEMA_NAME " +
@@ -145,7 +157,7 @@ func (r review) used(program Program) {
 		}
 	}
 	if program.Kind == "view" {
-		r.tryView(program.name)
+		r.noteView(program.name)
 	}
 }
 
@@ -157,17 +169,18 @@ func (s *session) columnNames(n lexer.TableName) (names []string) {
 	return names
 }
 
-// tryView opens a view that worked at the moment of the restore.
-func (r review) tryView(n lexer.TableName) {
-	old, now := *r.old.session, *r.now.session
-	sql := "SELECT 1 FROM " + n.Quoted() + " WHERE FALSE"
-	now.rows(sql)
-	if !wire.Alive(now.err) {
-		return
+// tryView returns the error with which the server refuses to read a view.
+func (s session) tryView(n lexer.TableName) error {
+	if s.rows("SELECT 1 FROM " + n.Quoted() + " WHERE FALSE"); wire.Alive(s.err) {
+		return s.err
 	}
-	old.rows(sql)
-	if old.err == nil {
-		r.doubt("dependency", "the view %s cannot be read: %v", n, errors.Unwrap(now.err))
+	return nil
+}
+
+// noteView notes a view that worked at the moment of the restore. It can be tried when its tables have their names.
+func (r review) noteView(n lexer.TableName) {
+	if r.old.tryView(n) == nil {
+		r.views = append(r.views, n)
 	}
 }
 
@@ -189,7 +202,7 @@ func (r review) users() {
 				r.doubt("dependency", "the %s has used %s. %s", program, names[i], unseen)
 				r.byHand = append(r.byHand, program)
 			case o.kind == "VIEW" && !r.created[o.TableName]:
-				r.tryView(o.TableName)
+				r.noteView(o.TableName)
 			}
 		}
 	}

@@ -169,7 +169,7 @@ func (s *session) describe(n lexer.TableName, otherDefaults []string) (lines []s
 
 // compareDefinition finds what the source has understood in another way than the restored server.
 func (p *Plan) compareDefinition(old, now *session, t *Table) {
-	had, has := old.describe(t.from, t.otherDefaults), now.describe(t.to, t.otherDefaults)
+	had, has := old.describe(t.from, t.otherDefaults), now.describe(p.current(t.to), t.otherDefaults)
 	var differ []string
 	for _, line := range slices.Concat(had, has) {
 		name, _, _ := strings.Cut(line, "\x00")

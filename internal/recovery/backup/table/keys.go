@@ -120,10 +120,14 @@ func (p *Plan) findOrphans(s session, k schema.ForeignKey) {
 		equal = append(equal, "p."+lexer.QuoteName(k.ParentColumns[i])+" = "+columns[i])
 	}
 	child, parent := k.Child(), k.Parent()
-	orphans := " FROM " + child.Quoted() + " c WHERE " + strings.Join(columns, " IS NOT NULL AND ") +
-		" IS NOT NULL AND NOT EXISTS (SELECT 1 FROM " + parent.Quoted() + " p WHERE " +
-		strings.Join(equal, " AND ") + ")"
-	switch n := s.row("SELECT COUNT(*) AS n" + orphans)["n"]; {
+	from := func(child, parent lexer.TableName) string {
+		return " FROM " + child.Quoted() + " c WHERE " + strings.Join(columns, " IS NOT NULL AND ") +
+			" IS NOT NULL AND NOT EXISTS (SELECT 1 FROM " + parent.Quoted() + " p WHERE " +
+			strings.Join(equal, " AND ") + ")"
+	}
+	orphans, ofCopies := from(child, parent), from(p.current(child), p.current(parent))
+	p.onCopies = append(p.onCopies, orphans, ofCopies)
+	switch n := s.row("SELECT COUNT(*) AS n" + ofCopies)["n"]; {
 	case wire.IsCode(s.err, noTable):
 		p.doubt("dependency", "%s refuses new rows, because the source lacks its parent %s. Restore that table, too",
 			child, parent)

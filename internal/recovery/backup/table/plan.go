@@ -35,6 +35,10 @@ type Plan struct {
 	Doubts restore.Doubts `json:"-"`
 	// Managed must be set before Apply.
 	Managed Managed `json:"-"`
+	// Accepts reports whether the copies may get their names despite Doubts. It may be nil. If it refuses, Apply
+	// sets Held.
+	Accepts func() bool `json:"-"`
+	Held    *Held       `json:"-"`
 
 	// answers has the results of askReplicas.
 	answers map[string]error
@@ -44,7 +48,11 @@ type Plan struct {
 	// zone and collation are the defaults at the source.
 	zone, collation string
 	// byHand has the objects for Script.
-	byHand         []Program
+	byHand []Program
+	// views worked at the moment of the restore, and depend on it.
+	views []lexer.TableName
+	// onCopies has each query in a doubt, followed by the same query with the temporary names.
+	onCopies       []string
 	request        Request
 	createDatabase string
 	// taken has the constraints and triggers of the database at the source, as the kind and the name in lower case.
@@ -72,6 +80,8 @@ type Table struct {
 	first bool
 	// late means that this definition may need such a table.
 	late bool
+	// named means that it has lost its temporary name.
+	named bool
 }
 
 const temporaryPrefix = scan.RestorePrefix
@@ -130,6 +140,7 @@ func (r Request) Plan(ctx context.Context, restored, source mysqlctl.Conn, later
 			p.keepWords(old, now, t, variables)
 		}
 	}
+	p.judgeCollations()
 	p.linkKeys()
 	p.checkPrivileges(now)
 	if err := cmp.Or(old.err, now.err); err != nil {

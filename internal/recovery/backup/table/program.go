@@ -60,12 +60,27 @@ func (p *Plan) create(s *session, program Program) {
 		}
 	}
 	s.exec(p.sessionOf(nil))
-	had := program.shown["Database Collation"]
-	declares := program.Kind == "procedure" || program.Kind == "function" ||
-		strings.Contains(strings.ToUpper(program.create), "DECLARE")
-	if s.err == nil && declares && had != "" && had != p.collation {
-		p.doubt("definition", "the variables of the %s now have the collation of the database, %s, instead of %s",
-			program, p.collation, had)
+}
+
+// allPrograms returns the programs and the triggers that the restore creates.
+func (p *Plan) allPrograms() []Program {
+	all := slices.Clone(p.Programs)
+	for _, t := range p.Tables {
+		all = append(all, t.Triggers...)
+	}
+	return all
+}
+
+// judgeCollations finds the programs whose variables will get another collation.
+func (p *Plan) judgeCollations() {
+	for _, program := range p.allPrograms() {
+		had := program.shown["Database Collation"]
+		declares := program.Kind == "procedure" || program.Kind == "function" ||
+			strings.Contains(strings.ToUpper(program.create), "DECLARE")
+		if declares && had != "" && had != p.collation {
+			p.doubt("definition", "the variables of the %s now have the collation of the database, %s, instead of %s",
+				program, p.collation, had)
+		}
 	}
 }
 
