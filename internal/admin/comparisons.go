@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
-	"kingbus/internal/storage/archive/backups"
+	"kingbus/internal/health/distrust"
 )
 
 // Comparisons keeps the results of `kingbus server compare`.
@@ -41,7 +41,7 @@ func (s *Server) recordComparison(
 			fmt.Sprintf("the record of a comparison needs data format %d", formats.Differences),
 			formats.Finish+", and compare again")
 	}
-	before := s.cfg.Servers.DifferenceFindings()
+	before, suspected := s.cfg.Servers.DifferenceFindings(), s.cfg.Servers.Comparisons()
 	if err := s.cfg.Servers.RecordComparison(ctx, c, time.Now().UTC()); err != nil {
 		return done, "", err
 	}
@@ -54,27 +54,34 @@ func (s *Server) recordComparison(
 	for _, f := range after {
 		done.Notes = append(done.Notes, f.Server+" has the finding "+f.ID+": "+f.Text+". Next: "+f.Next+".")
 	}
-	what = fmt.Sprintf("record a comparison of %s: %d tables are different", c.Replica, c.Different)
-	if !c.Passed() {
-		return done, what, nil
-	}
-	// A source with wrong rows proves nothing, and neither does a comparison from before the test.
-	doubted := s.drifted(c.Source)
-	ended, err := s.cfg.Servers.EndDrifts(ctx, func(d backups.Drift) bool {
-		return d.UUID == c.Replica && d.Found.Before(c.Began) && !doubted
-	}, backups.DriftCompared)
-	for _, d := range ended {
-		done.Notes = append(done.Notes, "The finding backup_test_failed of "+d.Server+" has ended. "+
-			"Its backups until now keep their doubt, so make a new one.")
-	}
-	return done, what, err
+	done.Notes = append(done.Notes, suspectNotes(suspected, s.cfg.Servers.Comparisons(), c)...)
+	return done, fmt.Sprintf("record a comparison of %s: %d tables are different", c.Replica, c.Different), nil
 }
 
-// drifted reports whether the rows of the server with a UUID have differed in a backup test.
-func (s *Server) drifted(uuid string) bool {
-	a := s.cfg.Status().Archive
-	return a != nil && a.Backups != nil &&
-		slices.ContainsFunc(a.Backups.Drifted, func(d backups.Drifted) bool { return d.UUID == uuid })
+// suspectNotes says which doubts about the two servers of a comparison have ended, and which stay.
+func suspectNotes(before, after []roster.Compared, c roster.Result) (notes []string) {
+	var open []distrust.Record
+	for _, server := range after {
+		open = append(open, server.Suspects...)
+	}
+	for _, server := range before {
+		for _, x := range server.Suspects {
+			i := slices.IndexFunc(open, func(now distrust.Record) bool { return now.ID == x.ID })
+			switch {
+			case server.UUID != c.Replica && server.UUID != c.Source:
+			case i >= 0:
+				notes = append(notes, server.Server+" may still have wrong rows in "+open[i].Names()+", because "+
+					x.Why()+". `kingbus check` says how to end that.")
+			case x.Reason == distrust.Tested:
+				notes = append(notes, "The finding backup_test_failed of "+server.Server+" has ended. "+
+					"Its backups until now keep their doubt, so make a new one.")
+			default:
+				notes = append(notes, "At "+server.Server+", the doubt about "+x.Names()+" has ended. "+
+					"Its backups from that time keep the doubt.")
+			}
+		}
+	}
+	return notes
 }
 
 // acceptDifferences accepts the different rows of a server, which may be down. "" stands for all servers.

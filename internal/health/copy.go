@@ -78,7 +78,7 @@ func notInnoDB(c *Case) Findings {
 func unverifiedCopy(c *Case) Findings {
 	return when(c.Unverified != "", Finding{
 		Text: "its last rebuild may have left out rows: " + c.Unverified, Detail: c.Name,
-		Next: c.compareAdvice("") + ". If they are equal, run `" +
-			Finding{ID: UnverifiedCopy, Server: c.Name}.AcceptCommand() + "`",
+		Next: c.compareAdvice("") + ", and ends this finding if all are equal. If you have checked them yourself, " +
+			"run `" + Finding{ID: UnverifiedCopy, Server: c.Name}.AcceptCommand() + "`",
 	})
 }

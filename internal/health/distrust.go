@@ -138,16 +138,17 @@ func crashedTables(c *Case) Findings {
 	flags := tableFlags(distrust.CrashedScope(c.NonTransactional))
 	if c.Source == nil {
 		f.Next = "it is the source now, so check these rows with your application. " + c.compareAdvice(flags) +
-			". Then run `" + f.AcceptCommand() + "`"
+			". If the finding stays, run `" + f.AcceptCommand() + "`"
 		return Findings{f}
 	}
 	if !c.Replicating {
 		f.Next = "first run `" + c.rejoin() + "`. Then "
 	}
-	f.Next += "run `" + CompareCommand(c.Name) + flags + "`. If the tables are equal, run `" + f.AcceptCommand() +
-		"`. If they differ, or if a corrupt table stops its replication, "
+	f.Next += "run `" + CompareCommand(c.Name) + flags + "`, which ends this finding if the tables are equal. If " +
+		"you have checked them yourself, run `" + f.AcceptCommand() + "`. If they differ, or if a corrupt table stops " +
+		"its replication, "
 	if c.MariaDB() {
-		f.Next += c.replaceData() + ", and then accept the finding"
+		f.Next += c.replaceData() + ", and compare again"
 	} else {
 		f.Next += convert(tables) + ", and " + c.replaceData()
 	}

@@ -38,7 +38,7 @@ func suspectTables(c *Case) (all Findings) {
 			f.Next = c.compareAdvice(tableFlags(r.Scope)) + ". That ends this finding if the tables are equal, and " +
 				"the replica does not have the same doubt. Otherwise, " + accept
 		case slices.ContainsFunc(c.SourceRecords, func(its distrust.Record) bool {
-			return its.Shares(r) && (its.More || r.Without(its.Scope).Empty())
+			return its.Shares(r) && its.Covers(r.Scope)
 		}):
 			f.Next, f.spares = "the source has the same doubt, so it blocks no switch. To end it, "+accept, lastResort|Suspect
 		default:

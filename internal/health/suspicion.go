@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/input"
+	"kingbus/internal/health/distrust"
 )
 
 // SuspectedCorruption is the code for a server whose last copy for a backup was corrupt. It forbids nothing, because
@@ -19,7 +20,12 @@ type Suspicion struct {
 // suspectedCorruption returns nothing once an operator has accepted the finding. The next corrupt copy has another
 // ID, so it counts again.
 func suspectedCorruption(c *Case) Findings {
-	s := c.Suspicion
+	s := c.Suspicion // only the archive's status has it while an older node leads
+	for _, r := range c.Records {
+		if r.Reason == distrust.Corrupt && r.Found.After(s.Time) {
+			s = Suspicion{ID: r.Origin, From: r.Server, Time: r.Found}
+		}
+	}
 	if s.ID == "" {
 		return nil
 	}

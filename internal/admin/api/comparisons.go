@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/health/distrust"
 )
 
 // The operations on the results of `kingbus server compare`.
@@ -44,7 +45,8 @@ func NewComparison(before []roster.Compared, t ComparedTables) roster.Result {
 		Tables: t.Different[:min(len(t.Different), roster.MaxTables)],
 	}
 	open := func(table string) bool {
-		return slices.Contains(t.Different, table) || slices.Contains(t.Unverified, table) ||
+		named := distrust.Scope{Tables: []string{table}} // it can be a whole database
+		return slices.ContainsFunc(t.Different, named.Has) || slices.ContainsFunc(t.Unverified, named.Has) ||
 			!t.Full && !slices.Contains(t.Equal, table)
 	}
 	for _, server := range before {
@@ -53,6 +55,10 @@ func NewComparison(before []roster.Compared, t ComparedTables) roster.Result {
 		}
 		for _, d := range server.Differences {
 			out.Settled[d.ID] = slices.DeleteFunc(append([]string{}, d.Tables...), open)
+		}
+		for _, x := range slices.Concat(server.Suspects, server.Unproven) { // the parts of a record have the same ID
+			equal := slices.DeleteFunc(slices.Concat([]string{}, out.Settled[x.ID], x.Tables), open)
+			out.Settled[x.ID] = slices.Compact(slices.Sorted(slices.Values(equal)))
 		}
 	}
 	return out

@@ -52,6 +52,14 @@ func (f *findings) backups(s *backups.Summary, source string) {
 	for _, d := range s.Drifted {
 		f.block(about(drifted(d, source)))
 	}
+	if s.Doubt != "" && len(s.Drifted) == 0 {
+		f.block(about(health.Finding{
+			ID: "backup_doubted", Brief: "each backup has a doubt",
+			Text: "each backup that reaches the present has a doubt. The newest: " + s.Doubt,
+			Next: "run `kingbus backup create --from " + input.Shell(cmp.Or(source, "SOURCE")) + "` on the backup " +
+				"machine. If the doubt is about the source, first end its finding",
+		}))
+	}
 	explained := len(s.Drifted) > 0 && (s.Test == nil || s.Test.Passed() || s.Test.Differs())
 	if s.Failed() && !explained {
 		failed := test

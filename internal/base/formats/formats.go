@@ -345,6 +345,8 @@ func reports() []Record {
 				"status.backups.test.catch_up": 10, "status.backups.gone": 10,
 				"status.backups.failed_backups": 10, "status.backups.failures": 10, "status.backups.suspects": 10,
 				"status.backups.drifted": Drifts, "status.backups.settled": Drifts,
+				"status.backups.doubted_backups": Distrust, "status.backups.doubt": Distrust,
+				"status.backups.test.different": Distrust,
 				"status.incomplete": 7, "status.upkeep": 7, "own.retention.long_term": LongTerm,
 				"status.final": FinalArchive,
 			},
@@ -451,6 +453,7 @@ func objects() []Record {
 			Backups,
 			map[string]uint16{
 				"plugins": 8, "keyring": 8, "pages": 8, "doubt": RelaxedSyncs, "server.uuid": 10, "server.role": Drifts,
+				"recorded": Distrust,
 			},
 			"the manifest of a [backup](backups.md), beside its pieces",
 		},

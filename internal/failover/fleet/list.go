@@ -113,6 +113,7 @@ func (f *Fleet) List(ctx context.Context) ([]Listed, error) {
 	list, err := r.list(ctx, instance.Tables|instance.LockTrial|instance.Installed|instance.Handshake, ofSource)
 	f.Syncs().noteAllRelaxed(ctx, r, list) // what an operator has seen is on record
 	r.markFiltered(ctx, list)
+	r.noteAllRestored(ctx, list)
 	return list, err
 }
 

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
+	"kingbus/internal/mysql/doubtmark"
 	"kingbus/internal/mysql/gtid"
 )
 
@@ -61,7 +64,8 @@ func (b Rebuilds) nextRebuild(
 	return next, err
 }
 
-// NoteCopy adds a rebuild to the records of its server, if that has any. copied are the transactions of the donor.
+// NoteCopy adds a rebuild to the records of its server, which inherits those of the donor. copied are the transactions
+// of the donor.
 func (b Rebuilds) NoteCopy(ctx context.Context, s, donor mysqlctl.Server, copied gtid.Set) error {
 	return b.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
 		if err := b.fleet.Syncs().noteRelaxed(ctx, c, s, &copied); err != nil {
@@ -76,7 +80,70 @@ func (b Rebuilds) NoteCopy(ctx context.Context, s, donor mysqlctl.Server, copied
 		if err := b.filteredCopy(ctx, c, s, copied); err != nil {
 			return err
 		}
+		if err := b.noteCopying(ctx, c, s, donor, copied); err != nil {
+			return err
+		}
 		return b.partialCopy(ctx, c, s, copied)
+	})
+}
+
+func (b Rebuilds) noteCopying(
+	ctx context.Context, c mysqlctl.Conn, s, donor mysqlctl.Server, copied gtid.Set,
+) (err error) {
+	x := b.fleet.Now().Of(s.Name).Copying
+	x.Donor, x.Source = donor.UUID, donor.UUID == mysqlctl.UUIDOf(b.fleet.Stream.Status().Source)
+	if x.Rebuild, err = b.nextRebuild(ctx, c, x.Rebuild, copied); err != nil {
+		return err
+	}
+	return b.fleet.Store.NoteCopying(ctx, s, x)
+}
+
+// Inherits reports whether the table of reasons has all doubts about a judged donor, so that a copy needs no
+// health.UnverifiedCopy. An older node knows only that finding.
+func (b Rebuilds) Inherits(donor Listed) bool {
+	recorded := []string{health.RowsDiffer, health.MissingTables, health.SuspectTables, health.UnverifiedCopy}
+	other := func(f health.Finding) bool { return !slices.Contains(recorded, f.ID) }
+	return b.fleet.Stream.Status().Node.Format >= formats.Distrust && len(b.fleet.Now().Wrong.Open(donor.UUID)) > 0 &&
+		!slices.ContainsFunc(donor.Findings.With(health.Doubt), other)
+}
+
+// NoteData updates the table of reasons for a server that may have got other data: it ends the doubts that a rebuild
+// has removed, and adds those of a restore. No copy may be running.
+func (b Rebuilds) NoteData(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
+	if x := b.fleet.Now().Of(s.Name).Copying; x.Copy != "" {
+		arrived, err := isRebuilt(ctx, c, x.Rebuild)
+		if err != nil {
+			return err
+		}
+		if err := b.fleet.Store.EndCopying(ctx, s, x, arrived); err != nil {
+			return err
+		}
+	}
+	return b.NoteRestored(ctx, c, s)
+}
+
+// NoteRestored makes the tables suspect that the mark of a restore names.
+func (b Rebuilds) NoteRestored(ctx context.Context, c mysqlctl.Conn, s mysqlctl.Server) error {
+	mark, err := doubtmark.Read(ctx, c)
+	if err != nil {
+		return err
+	}
+	shown, err := c.UUID(ctx)
+	if err != nil {
+		return err
+	}
+	return b.fleet.Store.NoteRestored(ctx, s, shown, mark)
+}
+
+// noteAllRestored is NoteRestored for the servers that have answered. An operator may have restored a managed one, and
+// started its replication by hand. A later call repeats what fails.
+func (r Reader) noteAllRestored(ctx context.Context, list []Listed) {
+	ctx, cancel := context.WithTimeout(ctx, CheckTime)
+	defer cancel()
+	each(list, func(l *Listed) {
+		if l.err == nil {
+			_ = r.On(ctx, l.login, func(c mysqlctl.Conn) error { return r.fleet.Rebuilds().NoteRestored(ctx, c, l.login) })
+		}
 	})
 }
 

@@ -36,6 +36,9 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 	r.judgeAll(ctx, list)
 	r.markFiltered(ctx, list)
 	f.Syncs().noteAllRelaxed(ctx, r, list)
+	stamping, cancel := context.WithTimeout(ctx, CheckTime)
+	_ = f.Store.StampWrong(stamping)
+	cancel()
 	_ = r.rememberShutOut(ctx, list, source.Name) // the next survey tries again
 	var replicas []Listed
 	var hindered health.Findings

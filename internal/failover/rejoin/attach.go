@@ -175,6 +175,9 @@ func (j *Rejoiner) AttachServer(
 		if err := j.fleet.Rebuilds().UnmarkFiltered(ctx, c, server); err != nil {
 			return err
 		}
+		if err := j.fleet.Rebuilds().NoteData(ctx, c, server); err != nil {
+			return err
+		}
 		if refusal := roster.RewoundIn(now(), st.Executed); refusal != nil {
 			return roster.CopyAdvice(server.Name, c.MariaDB(), errors.New(refusal.Reason))
 		}

@@ -9,7 +9,6 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/storage/archive/backups"
 )
 
 // Baseline is the state before a forced copy. The copy is complete when the server has restarted, and has the
@@ -65,10 +64,7 @@ func (j *Rejoiner) ForceCopy(ctx context.Context, name string, lose gtid.Set, si
 
 // endDoubts removes the doubts about the data that a forced copy has replaced.
 func (j *Rejoiner) endDoubts(ctx context.Context, s mysqlctl.Server, since Baseline) error {
-	name, own := s.Name, func(d backups.Drift) bool { return d.UUID == s.UUID }
-	if _, err := j.fleet.Store.EndDrifts(ctx, own, backups.DriftRebuilt); err != nil {
-		return err
-	}
+	name := s.Name
 	return j.fleet.Store.Update(ctx, func(now *roster.Roster) (roster.Change, error) {
 		change := roster.Change{roster.CrashedPrefix + name: nil}
 		if now.Of(name).Unverified == since.Doubt {

@@ -232,6 +232,9 @@ func (j *Rejoiner) planCopy(ctx context.Context, name string, terms copyTerms) (
 	p.donor, p.From, p.copied = donor.Login(), donor.Name, donor.Read().Executed
 	p.state, p.donorFindings = to.Read(), donor.Findings
 	p.warn(donor, j.fleet.Alone(&to).Open())
+	if j.fleet.Rebuilds().Inherits(donor) {
+		p.unverified = nil
+	}
 	return p, err
 }
 

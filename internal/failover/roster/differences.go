@@ -1,10 +1,12 @@
 package roster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kingbus/internal/base/formats"
@@ -124,9 +126,20 @@ func (s *Store) SwapDifference(ctx context.Context, old, with Difference) error 
 	})
 }
 
-// carryDifferences adds to a change that a server keeps its differences under a new UUID.
+// carryDifferences adds to a change that a server keeps its differences and its other doubts under a new UUID.
 func (r *Roster) carryDifferences(values Change, from, to string) Change {
-	if from == to || !r.HasDiffered(from) {
+	if from == to {
+		return values
+	}
+	r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table {
+		for _, x := range t.Open(from) {
+			if x.UUID, x.Origin = to, cmp.Or(x.Origin, x.ID); !x.Reason.HasKey() {
+				t = t.Add(x, now)
+			}
+		}
+		return t.Alias(to, to)
+	})
+	if !r.HasDiffered(from) {
 		return values
 	}
 	all := slices.Clone(differing.all(r))
@@ -194,13 +207,19 @@ type Compared struct {
 	Last *Comparison `json:"last,omitempty"`
 	// Differences are those that involve the server, and have not ended.
 	Differences []Difference `json:"differences,omitempty"`
+	// Suspects are its open records that a comparison can end. Unproven are those of other servers that give its backups
+	// a doubt until their tables are compared.
+	Suspects []distrust.Record `json:"suspects,omitempty"`
+	Unproven []distrust.Record `json:"unproven,omitempty"`
 }
 
 // Comparisons returns an element for each managed server.
 func (s *Store) Comparisons() []Compared {
 	now, all := s.Now(), []Compared{}
 	for _, x := range now.servers {
-		all = append(all, Compared{x.Name, x.UUID, now.LastComparison(x), now.Differences(x.UUID)})
+		all = append(all, Compared{
+			x.Name, x.UUID, now.LastComparison(x), now.Differences(x.UUID), now.suspects(x.UUID), now.unproven(x.UUID),
+		})
 	}
 	return all
 }
@@ -214,8 +233,8 @@ type Result struct {
 	Counts
 	// Tables has the names of the first 50 different tables.
 	Tables []string `json:"tables,omitempty"`
-	// Settled has an entry for each difference that the list of comparisons had at the beginning, by its ID. It names
-	// those of its tables that are equal now, or no longer exist. A later difference stays as it is.
+	// Settled has an entry for each difference and record that the list of comparisons had at the beginning, by its ID.
+	// It names those of its tables that are equal now, or no longer exist. A later difference stays as it is.
 	Settled map[string][]string `json:"settled,omitempty"`
 }
 
@@ -248,7 +267,14 @@ func (s *Store) RecordComparison(ctx context.Context, c Result, ended time.Time)
 		if removed >= 0 && len(all) > maxDifferences {
 			all = slices.Concat(all[:removed], all[removed+1:])
 		}
-		return Change{comparedPrefix + name: meta.Encode(last), formats.DifferencesKey: differing.encode(now, all)}, nil
+		values := now.changeTable(Change{}, func(t distrust.Table, _ time.Time) distrust.Table {
+			if before.UUID == c.Replica && before.Passed() && t.Checked[strings.ToLower(c.Replica)].IsZero() {
+				return t.Check(c.Replica, before.Ended) // an older version has recorded it
+			}
+			return t
+		})
+		values[comparedPrefix+name], values[formats.DifferencesKey] = meta.Encode(last), differing.encode(now, all)
+		return now.settleRecords(values, c), nil
 	})
 }
 

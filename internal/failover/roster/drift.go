@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive/backups"
 )
@@ -34,4 +35,9 @@ func (r *Roster) endDrifts(values Change, matches func(backups.Drift) bool, how 
 		values[formats.DriftsKey] = meta.Encode(list)
 	}
 	return ended
+}
+
+// endTested is endDrifts for the drift of a record.
+func (r *Roster) endTested(values Change, x distrust.Record, how backups.DriftEnd) {
+	r.endDrifts(values, func(d backups.Drift) bool { return d.Found.Equal(x.Found) }, how)
 }

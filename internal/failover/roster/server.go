@@ -31,7 +31,7 @@ func (s *Store) AddServer(ctx context.Context, server mysqlctl.Server) error {
 		if _, there := now.Values[key]; there {
 			return nil, fmt.Errorf("%s: %w", server.Name, ErrExists)
 		}
-		return Change{key: encodeServer(server)}, nil
+		return now.restoreKeys(Change{key: encodeServer(server)}, server), nil
 	})
 }
 

@@ -33,13 +33,24 @@ func (r *Roster) tableAfter(values Change, now time.Time) distrust.Table {
 // changeTable adds a change of the table to a change of the settings.
 func (r *Roster) changeTable(values Change, change func(t distrust.Table, now time.Time) distrust.Table) Change {
 	now := time.Now()
-	values[formats.DistrustKey] = change(r.tableAfter(values, now), now).Encode(now)
+	t, accepted := change(r.tableAfter(values, now), now), r.Accepted
+	if value, changed := values[acceptedKey]; changed {
+		accepted = nil
+		lenient(value, &accepted)
+	}
+	t.Intended = nil
+	for _, a := range accepted {
+		if a.ID == health.MissingTables {
+			t.Intended = append(t.Intended, a.Digest)
+		}
+	}
+	values[formats.DistrustKey] = t.Encode(now)
 	return values
 }
 
 // withTable returns a change together with its effect on the table.
 func (r *Roster) withTable(values Change) Change {
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(values)), distrust.Concerns) {
+	if values[acceptedKey] == nil && !slices.ContainsFunc(slices.Collect(maps.Keys(values)), distrust.Concerns) {
 		return values
 	}
 	values = r.changeTable(maps.Clone(values), func(t distrust.Table, _ time.Time) distrust.Table { return t })
@@ -58,6 +69,11 @@ func (s *Store) ChangeWrong(
 			return change(r, t, now)
 		}), nil
 	})
+}
+
+// StampWrong stores the changes of the table that an older node has made through the keys of the reasons.
+func (s *Store) StampWrong(ctx context.Context) error {
+	return s.ChangeWrong(ctx, func(_ *Roster, t distrust.Table, _ time.Time) distrust.Table { return t })
 }
 
 // Suspect makes tables of a managed server suspect. The record needs a Reason for which Suspect is true, and a Scope.
@@ -125,7 +141,7 @@ func (r *Roster) acceptRecord(f health.Finding, values Change) (*distrust.Record
 		return nil, ErrChanged
 	case x == nil:
 	case x.Reason == distrust.Tested:
-		r.endDrifts(values, func(d backups.Drift) bool { return d.Found.Equal(x.Found) }, backups.DriftAccepted)
+		r.endTested(values, *x, backups.DriftAccepted)
 	default:
 		r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table {
 			return t.End(func(open distrust.Record) bool { return open.ID == x.ID }, now)
@@ -134,11 +150,23 @@ func (r *Roster) acceptRecord(f health.Finding, values Change) (*distrust.Record
 	return x, nil
 }
 
-// Copying is the value of a key with copyingPrefix. It describes a rebuild until its copy has arrived.
-type Copying struct {
-	// Donor is the UUID of the donor. Source means that it was the source.
-	Donor  string    `json:"donor"`
-	Source bool      `json:"source,omitempty"`
-	Began  time.Time `json:"began"`
-	Rebuild
+// restoreKeys adds to a change that a server has its keys by name again, which its removal has ended.
+func (r *Roster) restoreKeys(values Change, s mysqlctl.Server) Change {
+	for _, x := range r.Wrong.Open(s.UUID) {
+		switch x.Reason {
+		case distrust.Unverified:
+			values[UnverifiedPrefix+s.Name] = meta.Encode(x.Text)
+		case distrust.Crashed:
+			values[CrashedPrefix+s.Name] = meta.Encode(crashedText(x, x.Scope))
+		}
+	}
+	return values
+}
+
+// crashedText returns the value of CrashedPrefix for the tables that remain of a record.
+func crashedText(x distrust.Record, rest distrust.Scope) string {
+	if rest.More {
+		return x.Text
+	}
+	return strings.Join(rest.Tables, ", ")
 }

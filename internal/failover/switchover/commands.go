@@ -126,6 +126,13 @@ func (m *Commands) Add(ctx context.Context, s mysqlctl.Server) error {
 	if kind != "" && m.fleet.Stream.Status().Node.Format < limitedFormat {
 		return fmt.Errorf("%s: %w %s", s.Name, ErrUpgrade, kind)
 	}
+	// A switch must never see the server without the doubts of its restore.
+	if !m.fleet.Now().Manages(s.Name) {
+		err := m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return m.fleet.Rebuilds().NoteRestored(ctx, c, s) })
+		if err != nil {
+			return err
+		}
+	}
 	return m.fleet.Store.AddServer(ctx, s)
 }
 

@@ -277,7 +277,8 @@ func (w *world) withMyISAM(ctx context.Context, old *machine) {
 	avoided := func() (found health.Findings) {
 		list, _ := m.List(ctx)
 		for _, l := range list {
-			w.expect(l.Obstacle == "" && !l.Inconsistent, "%s is refused: %s", l.Name, l.Obstacle)
+			refused := l.Obstacle != "" // only for a switchover
+			w.expect(refused == (l.Name == old.Name) && l.OnlyFailover == refused && !l.Inconsistent, "%+v", l)
 			found = append(found, l.Findings.With(health.Avoid)...)
 		}
 		return found

@@ -2,7 +2,6 @@ package distrust
 
 import (
 	"cmp"
-	"strings"
 	"time"
 )
 
@@ -26,10 +25,11 @@ type Doubt struct {
 
 // Doubting returns the doubts of a restore from a copy.
 func (t Table) Doubting(c Copy) (all []Doubt) {
+	c.UUID = t.identity(c.UUID)
 	for _, r := range t.Records {
 		ended := !r.Until.IsZero() && !c.From.Before(r.Until)
 		own := r.IsOf(c.UUID) || r.Reason == Merged
-		sound, proven := r.Sound[strings.ToLower(c.UUID)]
+		sound, proven := r.Sound[c.UUID]
 		switch {
 		case r.Reason.is(verified), ended && (own || c.UUID == ""): // nothing could prove an unknown server sound
 		case own && r.Reason.is(refused) && !c.Handed && (r.Found.IsZero() || c.From.Before(r.Found)):

@@ -60,8 +60,14 @@ func Decode(value json.RawMessage) (t Table) {
 
 // Follow returns the table after a change of the reasons' own keys at a time.
 func (t Table) Follow(values Settings, now time.Time) Table {
-	names := serverNames(values)
+	names := Servers(values)
 	wanted := slices.Concat(listed(values, names), named(values, names))
+	for i, w := range wanted {
+		if w.Reason == Tested { // a backup knows only the UUID that its server shows
+			wanted[i].UUID = t.identity(w.UUID)
+			wanted[i].Server = cmp.Or(names[wanted[i].UUID], w.Server)
+		}
+	}
 	for _, r := range t.Records {
 		// A key by name ends with the removal of its server, and the archive has none. But the data stays the same.
 		byName := r.Reason == Unverified || r.Reason == Crashed
@@ -94,8 +100,25 @@ func (r Record) continues(stored Record) bool {
 	return r.Reason == stored.Reason && stored.IsOf(r.UUID) && (r.Reason != Tested || r.Found.Equal(stored.Found))
 }
 
+// AddTested returns the table with a record of the reason Tested. Of a known one, it takes only the end. The record needs
+// a Found, which identifies it.
+func (t Table) AddTested(r Record) Table {
+	r.Reason, r.UUID = Tested, t.identity(r.UUID)
+	if !r.Open() {
+		t = t.End(r.continues, r.Until)
+	}
+	return t.adopt(r, r.Found)
+}
+
+// Disproved reports whether the interval of a drift is empty, because its only backup has passed another test.
+func Disproved(since, until time.Time) bool { return !until.IsZero() && !until.After(since) }
+
 // adopt returns the table with the part of a key's record that it lacks.
 func (t Table) adopt(w Record, now time.Time) Table {
+	if w.Pending && !w.Open() {
+		t.Records = slices.DeleteFunc(slices.Clone(t.Records), w.continues)
+		return t
+	}
 	for i, r := range t.Records {
 		switch {
 		case !w.continues(r):
@@ -138,6 +161,8 @@ func listed(values Settings, names map[string]string) (all []Record) {
 				r.Pending = e.Copy == ""
 			case r.Reason == Compared:
 				r.Scope = e.Scope
+			case r.Reason == Tested:
+				r.Pending = Disproved(e.Since, e.Until)
 			}
 			if e.Other != "" { // it was the source
 				r.Sound = with(nil, strings.ToLower(e.Other), e.Found)
@@ -179,8 +204,8 @@ func named(values Settings, names map[string]string) (all []Record) {
 	return all
 }
 
-// serverNames returns the names of the managed servers by their UUIDs.
-func serverNames(values Settings) map[string]string {
+// Servers returns the names of the managed servers by their UUIDs.
+func Servers(values Settings) map[string]string {
 	names := map[string]string{}
 	for key, value := range values {
 		var s struct{ UUID string }

@@ -37,8 +37,10 @@ const (
 	Tested   Reason = "tested"
 	// Missing: it has caught up, but lacks tables or other objects of the source.
 	Missing Reason = "missing"
-	// Unlogged: two backups of the source differ by more than the binlog between them.
-	Unlogged Reason = "unlogged"
+	// Unlogged: two backups of the source differ by more than the binlog between them. Unreplicated: it was a replica
+	// at that time.
+	Unlogged     Reason = "unlogged"
+	Unreplicated Reason = "unreplicated"
 	// OwnValues: it has applied DDL that gives each server its own values.
 	OwnValues Reason = "own_values"
 	// Restored: it comes from a restore that had a doubt. Copied: the donor of its rebuild had a record.
@@ -71,22 +73,23 @@ var reasons = map[Reason]struct {
 	traits trait
 	text   string
 }{
-	Unsynced:   {ownKey | sudden | refused, "it has skipped syncs for a failover, and may have crashed meanwhile"},
-	Relaxed:    {ownKey | sudden | refused, "it has crashed with relaxed syncs"},
-	Partial:    {ownKey | sudden | refused, "it has replicated with table grants"},
-	Filtered:   {ownKey | sudden | refused, "it has had a replication filter"},
-	Hidden:     {ownKey | sudden | refused, "it has had errant transactions that its GTID state lacks"},
-	Crashed:    {ownKey | sudden | suspect, "it has crashed as the source, and has tables without transactions"},
-	Unverified: {ownKey | sudden | suspect, "its rebuild may have left out rows"},
-	Corrupt:    {verified, "a backup has found corrupt data in its copy"},
-	Compared:   {ownKey | unlogged, "a comparison has found different rows"},
-	Tested:     {ownKey | unlogged, "a backup test has found different rows"},
-	Missing:    {unlogged, "it has caught up, but lacks objects of the source"},
-	Unlogged:   {unlogged | suspect, "a backup test has found changes at the source that are in no binlog"},
-	OwnValues:  {sudden | suspect, "it has applied DDL that gives each server its own values"},
-	Restored:   {suspect, "it comes from a restore that had a doubt"},
-	Copied:     {sudden | suspect, "it is a copy of a server that may have wrong rows"},
-	Merged:     {unlogged, "kingbus has found more faults of servers than it can keep apart"},
+	Unsynced:     {ownKey | sudden | refused, "it has skipped syncs for a failover, and may have crashed meanwhile"},
+	Relaxed:      {ownKey | sudden | refused, "it has crashed with relaxed syncs"},
+	Partial:      {ownKey | sudden | refused, "it has replicated with table grants"},
+	Filtered:     {ownKey | sudden | refused, "it has had a replication filter"},
+	Hidden:       {ownKey | sudden | refused, "it has had errant transactions that its GTID state lacks"},
+	Crashed:      {ownKey | sudden | suspect, "it has crashed as the source, and has tables without transactions"},
+	Unverified:   {ownKey | sudden | suspect, "its rebuild may have left out rows"},
+	Corrupt:      {verified, "a backup has found corrupt data in its copy"},
+	Compared:     {ownKey | unlogged, "a comparison has found different rows"},
+	Tested:       {ownKey | unlogged, "a backup test has found different rows"},
+	Missing:      {unlogged, "it has caught up, but lacks objects of the source"},
+	Unlogged:     {unlogged, "a backup test has found changes that are in no binlog"},
+	Unreplicated: {suspect, "a backup test has found changes at its source that are in no binlog"},
+	OwnValues:    {sudden | suspect, "it has applied DDL that gives each server its own values"},
+	Restored:     {suspect, "it comes from a restore that had a doubt"},
+	Copied:       {sudden | suspect, "it is a copy of a server that may have wrong rows"},
+	Merged:       {unlogged, "kingbus has found more faults of servers than it can keep apart"},
 }
 
 // Reasons returns all reasons, sorted.
@@ -96,6 +99,12 @@ func (r Reason) is(t trait) bool { return reasons[r].traits&t != 0 }
 
 // Suspect reports whether the reason makes tables only suspect. A comparison then ends it table by table.
 func (r Reason) Suspect() bool { return r.is(suspect) }
+
+// Refused reports whether `kingbus backup create` refuses a server while it has the reason.
+func (r Reason) Refused() bool { return r.is(refused) }
+
+// Spreads reports whether other servers and a replay may have the fault, too, because the binlog may lack the right rows.
+func (r Reason) Spreads() bool { return r.is(unlogged) }
 
 // HasKey reports whether the reason has a key of its own, through which its records begin and end.
 func (r Reason) HasKey() bool { return r.is(ownKey) }

@@ -21,7 +21,7 @@ type Record struct {
 	Scope
 	// Text adds to the reason, such as the names of missing objects.
 	Text string `json:"text,omitempty"`
-	// Digest is that of the acceptance which would cover a record of the reason Missing.
+	// Digest identifies the acceptance that would cover a record of the reason Missing, or the mark of a restore.
 	Digest string `json:"digest,omitempty"`
 
 	// Since is the last evidence that the tables were right, and is missing if there is none. Found is when kingbus
@@ -31,7 +31,7 @@ type Record struct {
 	Until time.Time `json:"until,omitzero"`
 	// Sound says from when other servers, by their UUIDs, are known to have the source's rows of these tables.
 	Sound map[string]time.Time `json:"sound,omitempty"`
-	// Pending means that no fault is known yet. Such a record leaves no trace when it ends.
+	// Pending means that no fault is known. Such a record leaves no trace when it ends.
 	Pending bool `json:"pending,omitempty"`
 
 	// gone means that the reason's own key has ended the record, and that nobody has noted the time yet.
@@ -64,6 +64,9 @@ func (s Scope) Has(name string) bool {
 		return own == name || within(name, own) || within(own, name)
 	})
 }
+
+// Covers reports whether the scope has all of another one.
+func (s Scope) Covers(other Scope) bool { return s.More || other.Without(s).Empty() }
 
 // Join returns the tables of both scopes, sorted and within the limit.
 func (s Scope) Join(other Scope) Scope {

@@ -1,6 +1,7 @@
 package distrust
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"maps"
@@ -15,6 +16,10 @@ type Table struct {
 	Records []Record `json:"records,omitempty"`
 	// Checked has the last evidence that a server had all rows of the source, by its UUID.
 	Checked map[string]time.Time `json:"checked,omitempty"`
+	// Known has the UUID by which the cluster knows a server, if a restore has given it another one, by that other one.
+	Known map[string]string `json:"known,omitempty"`
+	// Intended has the Digest of each lack of objects that an operator has accepted. A backup asks no node.
+	Intended []string `json:"intended,omitempty"`
 }
 
 // Limits of a table. Beyond the first two, its oldest records are merged.
@@ -52,12 +57,13 @@ func (t Table) Add(r Record, now time.Time) Table {
 // Suspect is Add, unless the server has had a record with the same Origin. The new record takes in an open one of the
 // same reason that no other server shares, so that each migration does not add a finding.
 func (t Table) Suspect(r Record, now time.Time) Table {
+	r.UUID = t.identity(r.UUID)
 	if slices.ContainsFunc(t.Records, func(old Record) bool { return old.IsOf(r.UUID) && old.Shares(r) }) {
 		return t
 	}
 	for _, old := range t.Open(r.UUID) {
 		shared := slices.ContainsFunc(t.Records, func(x Record) bool { return x.Shares(old) && !x.IsOf(old.UUID) })
-		if old.Reason == r.Reason && r.Reason != Restored && !shared {
+		if old.Reason == r.Reason && !shared {
 			r.Scope = r.Join(old.Scope)
 			t = t.End(func(x Record) bool { return x.ID == old.ID }, now)
 		}
@@ -79,7 +85,7 @@ func (t Table) End(matches func(Record) bool, now time.Time) Table {
 // end ends a record. A zero time is unknown.
 func (r *Record) end(now time.Time) {
 	r.gone = now.IsZero()
-	if r.Until = now.UTC(); !r.gone && now.Before(r.Found) { // the clocks of the nodes can differ
+	if r.Until = now.UTC(); !r.gone && r.Reason != Tested && now.Before(r.Found) { // the nodes' clocks can differ
 		r.Until = r.Found
 	}
 }
@@ -124,6 +130,27 @@ func (t Table) Check(uuid string, at time.Time) Table {
 	return t
 }
 
+// Alias returns the table in which the server with a UUID shows another one.
+func (t Table) Alias(uuid, shown string) Table {
+	uuid, shown = strings.ToLower(uuid), strings.ToLower(shown)
+	if uuid == shown && t.Known[shown] == "" {
+		return t
+	}
+	known := map[string]string{}
+	maps.Copy(known, t.Known)
+	if delete(known, shown); uuid != shown && len(known) < maxRecords {
+		known[shown] = uuid
+	}
+	t.Known = known
+	return t
+}
+
+// identity returns the UUID by which the cluster knows the server that shows one.
+func (t Table) identity(shown string) string {
+	shown = strings.ToLower(shown)
+	return cmp.Or(t.Known[shown], shown)
+}
+
 // with returns a copy of some times with another one. The oldest one makes room, which can only add doubts.
 func with(times map[string]time.Time, uuid string, at time.Time) map[string]time.Time {
 	out := map[string]time.Time{}
@@ -137,26 +164,6 @@ func with(times map[string]time.Time, uuid string, at time.Time) map[string]time
 	}
 	out[uuid] = at.UTC()
 	return out
-}
-
-// Inherit returns the table in which a server has the open records of its donor, as suspect tables. wanted selects
-// them. It leaves out those that the server shares already, unless they are from before a time.
-func (t Table) Inherit(uuid, name, donor string, wanted func(Record) bool, now time.Time) Table {
-	for _, r := range t.Open(donor) {
-		shared := func(own Record) bool { return own.Shares(r) && !own.Found.Before(now) }
-		if r.Pending || r.Reason.is(verified) || !wanted(r) || slices.ContainsFunc(t.Open(uuid), shared) {
-			continue
-		}
-		heir := Record{Reason: Copied, UUID: uuid, Server: name, Origin: r.origin(), Scope: r.Scope, Text: r.Why()}
-		if r.Reason == Copied {
-			heir.Text = r.Text
-		}
-		if heir.Empty() { // no comparison of single tables could end it
-			heir.Scope = AllTables
-		}
-		t = t.Add(heir, now)
-	}
-	return t
 }
 
 // Expire returns the table without the records that ended before the oldest data which can be restored. The record of
@@ -173,12 +180,15 @@ func (t Table) Expire(oldest time.Time) Table {
 func (t Table) Encode(now time.Time) json.RawMessage {
 	t = t.Stamp(now)
 	for {
-		if len(t.Records)+len(t.Checked) == 0 {
+		if len(t.Records)+len(t.Checked)+len(t.Known)+len(t.Intended) == 0 {
 			return nil
 		}
 		value, _ := json.Marshal(t) // it has only strings and times
 		if len(t.Records) <= maxRecords && len(value) <= maxBytes || !t.shrink() {
 			return value
+		}
+		for range len(t.Records) / 10 { // the next records then find room
+			t.merge()
 		}
 	}
 }
@@ -187,6 +197,18 @@ func (t Table) Encode(now time.Time) json.RawMessage {
 // become one about all servers, or else a record gives up the names of its tables. The open records are bounded by
 // the keys of their reasons and by the managed servers.
 func (t *Table) shrink() bool {
+	if t.merge() {
+		return true
+	}
+	i := slices.IndexFunc(t.Records, func(r Record) bool { return len(r.Tables) > 0 && !r.Reason.HasKey() })
+	if i >= 0 {
+		t.Records[i].Scope = AllTables
+	}
+	return i >= 0
+}
+
+// merge joins the two oldest ended records, and reports whether there were two.
+func (t *Table) merge() bool {
 	ended := func(r Record) bool { return !r.Open() }
 	first := slices.IndexFunc(t.Records, ended)
 	if second := slices.IndexFunc(t.Records[first+1:], ended); second >= 0 {
@@ -199,11 +221,7 @@ func (t *Table) shrink() bool {
 		t.Records = slices.Delete(t.Records, first+1+second, first+2+second)
 		return true
 	}
-	i := slices.IndexFunc(t.Records, func(r Record) bool { return len(r.Tables) > 0 && !r.Reason.HasKey() })
-	if i >= 0 {
-		t.Records[i].Scope = AllTables
-	}
-	return i >= 0
+	return false
 }
 
 // Stamp returns the table in which the changes that Read has found in the keys of the reasons have a time.

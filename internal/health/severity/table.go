@@ -84,6 +84,7 @@ var clusterRows = []Row{
 	{"backup_failed", Warning, beats, "an attempt to make a backup has failed"},
 	{"backup_test_failed", Critical, stops, "the test of a backup has failed, so a restore may fail too"},
 	{"backup_untested", Warning, stops, "no backup has passed a test for too long"},
+	{"backup_doubted", Warning, stops, "each backup may give wrong rows, so make a new one of the source"},
 	{"backup_old", Warning, stops, "no new backup has been made for too long"},
 	{"backup_damaged", Warning, stops, "a backup is corrupt or incomplete"},
 	{"backup_locked", Warning, stops, "no node has the key for some backups"},

@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/scratch"
@@ -137,6 +138,9 @@ func (a *Archive) choose(ctx context.Context, r Request) (c *choice, err error) 
 	if len(c.left)+len(c.passed) == 0 {
 		return nil, fmt.Errorf("the archive has no backup %q: see `kingbus backup list`", r.Backup)
 	}
+	if err := c.preferSound(ctx); err != nil {
+		return nil, err
+	}
 	if c.program, err = scratch.Find(ctx, r.Mysqld); err != nil {
 		return nil, err
 	}
@@ -227,12 +231,18 @@ func (c *choice) judge(ctx context.Context, p *Plan) error {
 	chosen, _ := backups.Listing{Backups: listed}.Find(p.Backup)
 	chosen.Manifest = p.manifest // even if the listing lacks it
 	p.LastTest, p.Proof = lastMeasured(listed), proofOf(listed, *p)
-	p.Doubt("backup", slices.Concat(chosen.Doubts(), failedTest(listed, p.Backup))...)
+	if p.WithoutBinlog && chosen.Server.Role == backups.RoleSource { // it has all that the source had
+		chosen.Wrong = slices.DeleteFunc(chosen.Wrong, func(d distrust.Doubt) bool { return d.Replay })
+	}
+	p.doubtRows(slices.Concat(chosen.DoubtsAt(c.moment(*p), "backup "+p.Backup), failedTest(listed, p.Backup)))
 	return c.check(ctx, p, c.Planned)
 }
 
 // check is the part of judge that also applies to a clone. announce may be nil.
 func (c *choice) check(ctx context.Context, p *Plan, announce func(Plan)) error {
+	if c.clone != nil {
+		c.doubtSnapshot(ctx, p)
+	}
 	if !c.from.alone() {
 		p.Doubt("upgrade", upgraded(*p, c.from.restorer.Archive.Files(), c.from.status().Source.Version)...)
 	}

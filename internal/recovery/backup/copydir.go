@@ -127,6 +127,7 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 // judgeHanded returns what the archive has against a user's copy. It also shows a wrong key, and changes nothing.
 func (c *creation) judgeHanded(ctx context.Context, h handed) error {
 	c.uuid, c.last = h.uuid, c.lastLogged(ctx, h)
+	c.manifest.Server.UUID = c.identify(ctx, h)
 	return c.awaitArchive(ctx, func(a *Archive) error { return a.checkWhole(ctx, c.uuid) })
 }
 

@@ -172,6 +172,9 @@ func (c *creation) read(ctx context.Context) (err error) {
 	if err := c.settle(ctx, s); err != nil {
 		return err
 	}
+	if err := c.awaitArchive(ctx, func(a *Archive) error { return c.doubtRecords(ctx, a) }); err != nil {
+		return err
+	}
 	m := &c.manifest
 	if m.Doubt != "" {
 		c.Warn("the backup " + backups.DoubtText(m.Doubt))
@@ -211,9 +214,7 @@ func (c *creation) settle(ctx context.Context, s *scratch.Server) error {
 			err = cmp.Or(a.checkWhole(ctx, c.uuid), c.compareLast(ctx, a))
 		}
 		if err == nil && c.uuid != "" {
-			d := &donor{state: instance.State{UUID: c.uuid}}
-			err = cmp.Or(c.judgeRelaxed(ctx, a, d, a.status()), a.markDiffering(ctx, d))
-			c.manifest.Doubt = cmp.Or(c.manifest.Doubt, d.differs)
+			err = c.judgeRelaxed(ctx, a, &donor{state: instance.State{UUID: c.uuid}}, a.status())
 		}
 		return err
 	})
@@ -229,7 +230,7 @@ func (c *creation) settle(ctx context.Context, s *scratch.Server) error {
 	m := &c.manifest
 	m.GTIDs, m.History, m.Position, m.Committed = fit.Executed, fit.History, fit.Position, cmp.Or(fit.Time, copied)
 	m.Next = fit.Next.UTC()
-	return nil
+	return c.doubtMark(ctx, s)
 }
 
 // describe records the plugins, the keys and the events that a restore of the copy needs.

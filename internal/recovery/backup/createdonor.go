@@ -36,8 +36,10 @@ type donor struct {
 	started int64     // the mysqlctl.Conn.StartTime
 	// followed is the source that the archive names.
 	followed stream.Source
-	// differs describes its finding rows_differ, or is "".
-	differs string
+	// differs and unproven are the results of doubtsOf. lacks describes its missing objects, or is "".
+	differs, unproven, lacks string
+	// intended is that of the table of reasons.
+	intended []string
 	// outranked means that only another machine can copy a better donor.
 	outranked bool
 }
@@ -50,10 +52,16 @@ const (
 )
 
 func (d *donor) rank() int {
-	if d.differs != "" { // it comes after all others
-		return staleServer + 1 + d.freshness()
+	const ranks = staleServer + 1
+	switch own := cmp.Or(d.differs, d.lacks); {
+	case own == "" && d.unproven == "":
+		return d.freshness()
+	case own == "":
+		return ranks + d.freshness()
+	case d.freshness() == writableSource: // if all have a doubt, it has the rows that applications see
+		return 2 * ranks
 	}
-	return d.freshness()
+	return 2*ranks + 1 + d.freshness()
 }
 
 func (d *donor) freshness() int {
@@ -94,16 +102,28 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		}
 		fit = append(fit, d)
 	}
-	if rivals := slices.Concat(fit, elsewhere); len(fit) > 0 && len(rivals) > 1 {
+	if rivals := slices.Concat(fit, elsewhere); len(fit) > 0 {
 		if err := c.awaitArchive(ctx, func(a *Archive) error { return a.markDiffering(ctx, rivals...) }); err != nil {
 			return nil, err
 		}
 	}
-	slices.SortStableFunc(fit, func(a, b *donor) int { return cmp.Compare(a.rank(), b.rank()) })
-	for _, d := range fit {
+	byRank := func(a, b *donor) int { return cmp.Compare(a.rank(), b.rank()) }
+	for left := slices.Clone(fit); len(left) > 0; {
+		slices.SortStableFunc(left, byRank)
+		d := left[0]
+		left = left[1:]
 		if err := c.awaitArchive(ctx, func(a *Archive) error { return c.compareDonor(ctx, a, d) }); err != nil {
 			refusals = append(refusals, refusedDonor{d.Name, fmt.Errorf("%s: %w", d.Name, err)})
 			continue
+		}
+		if d.lacks == "" {
+			if d.lacks = c.missingAt(ctx, d, all); d.lacks != "" { // another server may be better now
+				left = append(left, d)
+				continue
+			}
+		}
+		if c.manifest.Doubt == "" {
+			c.manifest.Doubt, c.manifest.Recorded = cmp.Or(d.lacks, d.differs), d.lacks == "" && d.differs != ""
 		}
 		for _, err := range refusals.Unwrap() {
 			if !errors.Is(err, errElsewhere) {
@@ -111,14 +131,13 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 			}
 		}
 		for _, other := range fit {
-			if other.differs != "" && d.differs == "" {
-				c.Warn("not copied: " + other.Name + ": " + other.differs)
+			if why := cmp.Or(other.lacks, other.differs, other.unproven); why != "" && other.rank() > d.rank() {
+				c.Warn("not copied: " + other.Name + ": " + why)
 			}
 		}
 		if d.freshness() == staleServer && d.state.Channel != nil {
 			c.Warn(d.Name + " does not replicate, or is far behind, so the backup has old data")
 		}
-		c.compareTables(ctx, d, all)
 		zone, warning := commonZone(all)
 		c.manifest.TimeZone = zone
 		if warning != "" {
@@ -228,7 +247,7 @@ func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error
 	if err := a.trusts(ctx, st, now); err != nil {
 		return err
 	}
-	c.manifest.Doubt = "" // of another donor, or of an older view
+	c.manifest.Doubt, c.manifest.Recorded = "", false // of another donor, or of an older view
 	if err := c.judgeRelaxed(ctx, a, d, now); err != nil {
 		return err
 	}

@@ -45,7 +45,8 @@ func TestDifferingDonor(t *testing.T) {
 		{"third", "replica", ""},
 		{"", "former", ""},
 	} {
-		d := donor{differs: differenceOf(state, stream.Source{UUID: tc.source}, tc.uuid)}
+		var d donor
+		d.differs, _ = doubtsOf(state, stream.Source{UUID: tc.source}, tc.uuid)
 		if last := d.rank() > staleServer; last != (tc.want != "") || !strings.HasSuffix(d.differs, tc.want) {
 			t.Errorf("%+v: rank %d, %q", tc, d.rank(), d.differs)
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 )
@@ -12,13 +13,14 @@ import (
 // mark is backups.Binlog.Mark with what a state of the archive knows.
 func (a *Archive) mark(state archive.State, listed []backups.Backup) ([]backups.Backup, backups.Drifts) {
 	in := backups.Binlog{Source: state.Source, Drifts: backups.ParseDrifts(state.Settings[formats.DriftsKey])}
+	in.Wrong = distrust.Read(state.Settings)
 	if !a.alone() {
 		in.Head = a.restorer.Archive.Files()
 	}
 	return in.Mark(listed)
 }
 
-// marked returns the listed backups with their drifts. If the cluster cannot store drifts yet, it lists all backups,
+// marked returns the listed backups with their doubts. If the cluster cannot store drifts yet, it lists all backups,
 // because only an old one may have the failed test.
 func (c *choice) marked(ctx context.Context) ([]backups.Backup, error) {
 	state, _ := c.from.state(ctx) // a lost state must not prevent a restore
@@ -42,6 +44,8 @@ func withoutDiffering(earlier []backups.Backup, newest backups.Backup, drifts ba
 		switch {
 		case b.Foreign():
 			return !newest.Foreign()
+		case b.Lacks(newest, distrust.Scope{}):
+			return true
 		case drifted && d.End == backups.DriftAccepted:
 			return !d.Doubts(b.Manifest) && b.Began.Before(d.Until)
 		}

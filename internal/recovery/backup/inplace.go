@@ -167,6 +167,7 @@ func (c *choice) estimate(ctx context.Context) (p Plan, err error) {
 		return p, err
 	}
 	m.GTIDs, m.History, m.Position, m.Committed = fit.Executed, fit.History, fit.Position, fit.Time
+	m.Next = fit.Next
 	if p, err = c.planFrom(ctx, m); err != nil {
 		return p, err
 	}

@@ -69,5 +69,8 @@ func (c *choice) next(ctx context.Context) (Plan, error) {
 	if err := c.listOlder(ctx); err != nil {
 		return p, err
 	}
+	if err := c.preferSound(ctx); err != nil {
+		return p, err
+	}
 	return c.nextListed(ctx)
 }

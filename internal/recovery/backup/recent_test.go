@@ -29,7 +29,7 @@ func TestOlderBackups(t *testing.T) {
 		ids = append(ids, m.ID)
 	}
 	for named, want := range map[string][]string{"": ids, ids[0]: ids[:1], ids[2]: ids[2:3], ids[3]: ids[3:]} {
-		c := choice{Request: Request{Backup: named}, from: &Archive{backups: backups.New(a)}}
+		c := choice{Request: Request{Backup: named}, from: &Archive{backups: backups.New(a), state: a.State}}
 		wantError(t, c.listRecent(t.Context()), "")
 		if len(c.left) != 1 {
 			t.Errorf("%q: %d backups come first", named, len(c.left))
@@ -63,7 +63,7 @@ func TestForeignBackupIsLast(t *testing.T) {
 		wantError(t, a.PutSealed(t.Context(), "backups/"+m.ID+"/manifest.json", m), "")
 		ids = append(ids, m.ID)
 	}
-	c := choice{from: &Archive{backups: backups.New(a)}}
+	c := choice{from: &Archive{backups: backups.New(a), state: a.State}}
 	wantError(t, c.listRecent(t.Context()), "")
 	if _, err := c.next(t.Context()); !errors.As(err, new(unfit)) || len(c.passed) != len(ids) {
 		t.Fatalf("got %v after %v", err, c.passed)

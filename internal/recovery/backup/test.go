@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
@@ -316,6 +317,12 @@ func (t *Tested) judge(got, want map[string]string) {
 			})
 		case got[table] != want[table]:
 			t.Differences = append(t.Differences, Difference{table, "different rows"})
+		}
+	}
+	t.Different = nil
+	for _, d := range t.Differences[:min(len(t.Differences), distrust.MaxTables)] {
+		if name := (lexer.Dialect{}).Tokens(d.Table, lexer.MaxTokens); len(name) == 3 {
+			t.Different = append(t.Different, lexer.TableName{Schema: name[0].Text, Table: name[2].Text}.String())
 		}
 	}
 	t.LeftOut = len(t.NotCompared)

@@ -26,7 +26,7 @@ func TestFailedTest(t *testing.T) {
 	}
 	for id, want := range map[string]int{"a": 1, "b": 0, "c": 1, "c2": 1, "d": 1, "e": 0, "staging": 1, "untested": 0} {
 		if got := failedTest(all, id); len(got) != want {
-			t.Errorf("%s: got %q, want %d warnings", id, got, want)
+			t.Errorf("%s: got %v, want %d warnings", id, got, want)
 		}
 	}
 }

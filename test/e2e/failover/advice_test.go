@@ -134,7 +134,7 @@ func (x *advised) crashWithMyISAM(differs bool) {
 		defer rig.Supervise(x.T, x.replica)()
 		advice.Choose("ALTER", "--rebuild").Follow(x.kingbus, x.source)
 	} else {
-		advice.Choose("accept").Follow(x.kingbus, nil)
+		rig.Wants(x.T, out, "the doubt about d.order has ended")
 		rig.ReadAdvice(x.T, report).Choose("ALTER").Follow(nil, x.source)
 	}
 	x.awaitHealthy()

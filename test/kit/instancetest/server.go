@@ -210,7 +210,8 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 		return column(s.Inventory[strings.Fields(from)[0]])
 	case strings.Contains(sql, " AS uncloned "):
 		return column(s.Uncloned)
-	case strings.Contains(sql, " table_schema, table_name FROM information_schema.tables "):
+	case strings.Contains(sql, " table_schema, table_name FROM information_schema.tables "),
+		begins("SELECT column_comment FROM information_schema.columns "):
 		return column(nil)
 	case strings.Contains(sql, " AS detached "):
 		return column(s.Detached)

@@ -101,15 +101,22 @@ func (all Drifts) End(matches func(Drift) bool, how DriftEnd, now time.Time) (li
 	return list, ended
 }
 
-// Mark returns a copy of some backups in which each has its Drift and its role. It also returns in.Drifts, with what
-// the tests of these backups add. It uses only Drifts, Head and Source.
+// Mark returns a copy of some backups in which each has its doubts and its role. It also returns in.Drifts, with what
+// the tests of these backups add. It uses only Drifts, Wrong, Head and Source.
 func (in Binlog) Mark(listed []Backup) ([]Backup, Drifts) {
+	all, drifts := in.markDrifts(listed)
+	markWrong(all, withTests(in.Wrong, all, drifts))
+	return all, drifts
+}
+
+func (in Binlog) markDrifts(listed []Backup) ([]Backup, Drifts) {
 	all, drifts := slices.Clone(listed), slices.Clone(in.Drifts)
 	for i, b := range all {
 		if b.Server.Role == "" && in.wasSource(b.Manifest) {
 			all[i].Server.Role = RoleSource
 		}
 	}
+	markWrong(all, in.Wrong)
 	tests := testsOf(all)
 	drifts.settle(all, tests)
 	for _, r := range tests {
@@ -152,7 +159,7 @@ func blamed(all []Backup, r Result) (b Backup, against string, found bool) {
 	from, listed := Listing{Backups: all}.Find(r.Restored)
 	b, found = Listing{Backups: all}.Find(r.Backup)
 	switch d := from.Drift; {
-	case !found, b.Foreign(), from.Foreign():
+	case !found, b.Foreign(), from.Foreign(), from.Lacks(b, r.Scope()):
 		return b, "", false
 	case !listed && b.Server.Role == RoleReplica: // a leader has judged the test while it could see both backups
 		return b, "", false
@@ -201,27 +208,6 @@ func (d Drift) disproved(l Listing, tests []Result) (Backup, bool) {
 		}
 	}
 	return Backup{}, false
-}
-
-// Doubted reports whether the rows of a backup may be wrong even if it passes a test. It needs Binlog.Mark.
-func (b Backup) Doubted() bool { return b.Drift != nil || b.Foreign() }
-
-// Doubts returns why a backup may have wrong rows because of its server. It needs Binlog.Mark.
-func (b Backup) Doubts() (texts []string) {
-	if b.Doubt != "" {
-		texts = append(texts, "backup "+b.ID+" "+DoubtText(b.Doubt))
-	}
-	if d := b.Drift; d != nil {
-		texts = append(texts, fmt.Sprintf("backup %s may have wrong rows, because the test of %s UTC found different "+
-			"rows in a backup of the same server, %s. It compared them with backup %s",
-			b.ID, d.Found.UTC().Format(time.DateTime), d.Server, d.Against))
-	}
-	return texts
-}
-
-// DoubtText describes Manifest.Doubt, as the end of a sentence about the backup.
-func DoubtText(doubt string) string {
-	return fmt.Sprintf("may lack rows or have wrong ones, because of the server that was copied: %.600s", doubt)
 }
 
 // Drifted is an open Drift in a Summary.

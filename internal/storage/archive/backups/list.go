@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
 )
@@ -47,6 +48,8 @@ type Backup struct {
 	Pinned bool
 	// Drift is nil unless Binlog.Mark has found one that doubts this backup.
 	Drift *Drift
+	// Wrong has the doubts that Binlog.Mark has found in the table of reasons.
+	Wrong []distrust.Doubt
 }
 
 func (b Backup) intact() bool { return len(b.Missing) == 0 }

@@ -72,6 +72,8 @@ type Manifest struct {
 	Pages uint64 `json:"pages,omitempty"`
 	// Doubt is why its server may not have had the rows of its GTIDs. It is usually "".
 	Doubt string `json:"doubt,omitempty"`
+	// Recorded means that Doubt only repeats the table of reasons, which also names the tables.
+	Recorded bool `json:"recorded,omitempty"`
 
 	// Size is that of all files in bytes. Files also counts the directories.
 	Size   uint64 `json:"size"`

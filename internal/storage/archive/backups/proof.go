@@ -16,7 +16,7 @@ const (
 	TestPassed TestState = "passed"
 	// TestFailed: the last test that has compared with it has failed.
 	TestFailed TestState = "failed"
-	// TestDoubted: it has passed, but that says nothing about its rows: see Backup.Doubted.
+	// TestDoubted: it has passed, but its restore has a doubt that no test can see: see Backup.Doubts.
 	TestDoubted TestState = "doubted"
 	// NotTested: no test has shown whether its data are right.
 	NotTested TestState = "untested"
@@ -38,7 +38,7 @@ func TestStates(all []Backup) map[string]TestState {
 		}
 	}
 	for _, b := range all {
-		if b.Doubted() && states[b.ID] == TestPassed {
+		if (b.Doubted() || len(b.Doubts()) > 0) && states[b.ID] == TestPassed {
 			states[b.ID] = TestDoubted
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/storage/archive"
@@ -30,9 +31,10 @@ type Binlog struct {
 	Version string
 	Needs   *Needs
 	Stops   Stops
-	// Source is the present source. Drifts are those that the cluster has stored.
+	// Source is the present source. Drifts and Wrong are what the cluster has stored.
 	Source archive.Source
 	Drifts Drifts
+	Wrong  distrust.Table
 }
 
 // Range is an unbroken range of moments that can be restored.
@@ -109,6 +111,9 @@ func (l Listing) Judge(in Binlog) Inventory {
 				}
 			}
 		}
+		j.Wrong = slices.DeleteFunc(j.Wrong, func(d distrust.Doubt) bool {
+			return !j.Range.Present() && !d.At(j.Range.To) // it restores no such moment
+		})
 		out.Backups = append(out.Backups, j)
 	}
 	return out

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"kingbus/internal/health/distrust"
 )
 
 // Result is the outcome of a test. It is not encrypted, so it names no table,
@@ -77,7 +79,7 @@ func (r Result) check(id string) error {
 	case r.Backup != id || !validID.MatchString(id) || r.Restored != "" && !validID.MatchString(r.Restored):
 		return fmt.Errorf("it is about the backups %.40q and %.40q", r.Backup, r.Restored)
 	case r.Ended.IsZero() || r.RestoreSeconds < 0 || len(r.Failure) > maxFailure || len(r.Ignored) > MaxIgnored,
-		!r.Cost.possible():
+		!r.Cost.possible(), len(r.Different) > distrust.MaxTables:
 		return errors.New("impossible time or text")
 	case r.Equal < 0 || r.Equal > r.Tables || r.Passed() && r.Equal != r.Tables:
 		return fmt.Errorf("%d of %d equal tables do not fit its outcome", r.Equal, r.Tables)

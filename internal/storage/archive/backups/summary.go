@@ -41,6 +41,10 @@ type Summary struct {
 	UntestedBackups int `json:"untested_backups,omitempty"`
 	// FailedBackups counts the backups with a range that have failed their last test.
 	FailedBackups int `json:"failed_backups,omitempty"`
+	// DoubtedBackups counts the backups with a range whose restore may have wrong rows because of a server. Doubt is
+	// that of the newest one, if each backup that reaches the present has a doubt.
+	DoubtedBackups int    `json:"doubted_backups,omitempty"`
+	Doubt          string `json:"doubt,omitempty"`
 	// Failures are the recent attempts to make a backup that have failed, newest first.
 	Failures []Failure `json:"failures,omitempty"`
 	// Suspects has the last corrupt copy of each server of which no backup has been made since.
@@ -79,6 +83,7 @@ func (v Inventory) Summary(now time.Time) Summary {
 		}
 	}
 	s.addDrifts(v)
+	s.addDoubts(v)
 	for _, b := range v.Backups {
 		s.Bytes += b.Stored()
 		s.Limit = fmt.Sprintf("%s: %.300s", b.ID, b.Limit)
@@ -134,8 +139,12 @@ func (s *Summary) Failed() bool {
 
 // Tested returns a sentence about the last test, without a full stop.
 func (s *Summary) Tested() string {
+	var doubted string
+	if s.DoubtedBackups > 0 {
+		doubted = fmt.Sprintf(". Backups with a DOUBT: %d", s.DoubtedBackups)
+	}
 	if s.Test == nil {
-		return "No backup was tested yet"
+		return "No backup was tested yet" + doubted
 	}
 	text := "The test of " + s.Test.Ended.UTC().Format(time.DateTime) + " UTC " + s.Test.Outcome()
 	if s.UntestedBackups > 0 {
@@ -144,6 +153,7 @@ func (s *Summary) Tested() string {
 	if s.FailedBackups > 0 && s.Test.Passed() {
 		text += fmt.Sprintf(". Backups that have FAILED an earlier test: %d", s.FailedBackups)
 	}
+	text += doubted
 	for _, d := range s.Drifted {
 		text += ". The backups of " + d.Server + " MAY HAVE WRONG ROWS"
 	}

@@ -100,6 +100,9 @@ func (b ListedBackup) TestText() string {
 	if len(b.Tests) == 0 && b.Tested == backups.TestPassed { // the test of a later backup has restored it
 		return "passed"
 	}
+	if len(b.Tests) == 0 && len(b.Doubts) > 0 {
+		return "untested, and DOUBTED"
+	}
 	if len(b.Tests) == 0 {
 		return ""
 	}

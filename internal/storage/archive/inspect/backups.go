@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/stream"
@@ -51,6 +52,7 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 		Needs:  backups.ParseNeeds(state.Settings[formats.NeedsKey]),
 		Stops:  backups.ParseStops(state.Settings[formats.StopsKey]),
 		Drifts: backups.ParseDrifts(state.Settings[formats.DriftsKey]), Source: state.Source,
+		Wrong: distrust.Read(state.Settings),
 	}
 	if in.Histories, err = state.Histories(); err != nil {
 		return v, p, err

@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
@@ -32,26 +34,41 @@ func (t *term) pollBackups(ctx context.Context) error {
 	})
 	if err == nil {
 		t.noteBackups(ctx)
-		t.noteDrifts(ctx)
+		t.noteWrong(ctx)
 	}
 	return err
 }
 
-// noteDrifts stores what the tests in the last listing add to the drifts.
-func (t *term) noteDrifts(ctx context.Context) {
+// noteWrong stores what the last listing adds to the reasons to distrust servers. It removes the ended ones once
+// nothing from their time can be restored.
+func (t *term) noteWrong(ctx context.Context) {
 	st, settings := t.Stream.Status(), t.Stream.Settings()
 	if st.Node.Format < formats.Drifts || !t.listed.Load() {
 		return
 	}
+	l, now := *t.backupList.Load(), time.Now()
 	in := backups.Binlog{Source: sourceOf(st), Drifts: backups.ParseDrifts(settings.Values[formats.DriftsKey])}
 	in.Head, _ = t.Archive.Split()
-	_, drifts := in.Mark(t.backupList.Load().Backups)
-	if slices.Equal(drifts, in.Drifts) {
+	in.Wrong = distrust.Read(settings.Values).Stamp(now)
+	drifts, wrong := in.Learn(l, distrust.Servers(settings.Values), now)
+	if len(in.Head) > 0 && len(l.Damaged) == 0 && !t.Archive.Unread() {
+		oldest := in.Head[0].Created // a snapshot needs only the binlog
+		for _, b := range l.Backups {
+			if from := b.Copy().From; from.Before(oldest) {
+				oldest = from
+			}
+		}
+		wrong = wrong.Expire(oldest)
+		drifts = slices.DeleteFunc(drifts, func(d backups.Drift) bool { return !d.Open() && d.Until.Before(oldest) })
+	}
+	values := map[string]json.RawMessage{formats.DistrustKey: wrong.Encode(now)}
+	if !slices.Equal(drifts, in.Drifts) {
+		values[formats.DriftsKey] = meta.Encode(append(backups.Drifts{}, drifts...))
+	} else if bytes.Equal(values[formats.DistrustKey], settings.Values[formats.DistrustKey]) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(meta.Automatic(ctx), backupsEvery)
 	defer cancel()
-	values := map[string]json.RawMessage{formats.DriftsKey: meta.Encode(drifts)}
 	if err := t.Stream.ChangeSettings(ctx, settings.Revision, values); err != nil { // the next listing tries again
 		t.Log.Debug("cannot store which servers have failed a backup test", "error", err)
 	}
@@ -108,6 +125,7 @@ func (u *Uploader) inventory(st stream.Status, ids []string) (backups.Inventory,
 		in.Version, in.Needs = st.Source.Version, backups.ParseNeeds(u.Stream.Settings().Values[formats.NeedsKey])
 		in.Stops = backups.ParseStops(u.Stream.Settings().Values[formats.StopsKey])
 		in.Source, in.Drifts = sourceOf(st), backups.ParseDrifts(u.Stream.Settings().Values[formats.DriftsKey])
+		in.Wrong = distrust.Read(u.Stream.Settings().Values)
 		in.Head, in.Open = u.Archive.Split()
 		all, recent := u.summarize(in.Head, in.Open, st.Files, ids)
 		in.Unusable = inspect.Unusable(u.gaps(recent, st.Files), all.locked.Newest, u.Archive.Audited().Lacks)
