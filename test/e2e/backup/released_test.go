@@ -33,15 +33,15 @@ func TestReleasedBackups(t *testing.T) {
 	t.Run("0.9.0", func(t *testing.T) {
 		const ofSource = "20270105T123227Z-qwjh7b"
 		s := openReleased(t, "format11/mariadb-new")
-		s.refusedFor("backup", "--to", "latest") // the newer backup has failed its test
-		s.restore(ofSource, "--to", "latest", "--backup", ofSource, "--despite", "backup")
+		s.refusedFor("archive,backup", "--to", "latest") // the newer backup has failed its test
+		s.restore(ofSource, "--to", "latest", "--backup", ofSource, "--despite", "archive,backup")
 		s.wantRows(false, "cards")
 	})
 }
 
 func restoreReleased(t *testing.T, name, id string, encrypted bool, moreTables ...string) {
 	s := openReleased(t, name)
-	s.restore(id, "--to", "latest")
+	s.restore(id, "--to", "latest", "--accept-archive-end")
 	s.wantRows(encrypted, moreTables...)
 }
 

@@ -71,7 +71,7 @@ func TestReplay(t *testing.T) {
 			rig.Wants(t, strings.Join(o.Warnings, "\n"), "`d`.`kept` may lack rows")
 			rig.Wants(t, fmt.Sprint(o.Doubts), "{statement `d`.`m`", o.Plan.Last.GTID+" numbers", "{memory `d`.`kept`")
 			rig.Wants(t, fmt.Sprint(o.Doubts), "a default that uses UUID()", "`d`.`renew` that uses SYSDATE()")
-			s.wantMark("memory", "statement")
+			s.wantMark("statement", "d.m", "memory")
 			write("UPDATE kept SET n = 5")
 			rig.Wants(t, s.refused(), "cannot apply a transaction", "the MEMORY table `d`.`kept`")
 		})
@@ -93,13 +93,13 @@ func (s *site) keepsStopped(accepted string) (o backup.Outcome) {
 	return o
 }
 
-// wantMark starts the restored server. It must have the doubts of some kinds, without a GTID for them.
-func (s *site) wantMark(kinds ...string) {
+// wantMark starts the restored server. Its mark must have some kinds and tables, without a GTID for them.
+func (s *site) wantMark(want ...string) {
 	db := s.start("marked", s.target())
 	defer func() { s.must(db.Close()) }()
 	var mark doubtmark.Mark
-	if has, want := s.executed(db), s.executed(s.source); !want.ContainsSet(has) {
-		s.Errorf("the restored server has the GTIDs %s, and the source %s", has, want)
+	if has, all := s.executed(db), s.executed(s.source); !all.ContainsSet(has) {
+		s.Errorf("the restored server has the GTIDs %s, and the source %s", has, all)
 	}
 	s.query(db, "SET sql_log_bin = 0; CREATE USER reader IDENTIFIED BY '"+rig.Password+"'; "+
 		"GRANT REFERENCES ON *.* TO reader")
@@ -108,7 +108,7 @@ func (s *site) wantMark(kinds ...string) {
 		mark, err = doubtmark.Read(s.Context(), c)
 		return err
 	}))
-	rig.Wants(s.T, fmt.Sprint(mark.Doubts), append(kinds, "d.m")...)
+	rig.Wants(s.T, fmt.Sprint(mark.Doubts), want...)
 }
 
 // oddZone returns a file with a time zone that is one minute ahead of UTC. The machine may have no zones.

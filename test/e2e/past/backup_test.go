@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -208,6 +210,24 @@ func (v *vault) create() error {
 		"--work-dir", v.work)
 }
 
+// despite finds the codes in the command that a refusal prints.
+var despite = regexp.MustCompile(`--despite (\S+)\n$`)
+
+// restoreInto goes on after a doubt, and notes it, so that the rows are still compared.
+func (v *vault) restoreInto(dir, to string) error {
+	err := v.machine("restore", "--into", dir, "--to", to)
+	if codes := despite.FindStringSubmatch(fmt.Sprint(err)); codes != nil {
+		v.note("doubt " + codes[1])
+		err = v.machine("restore", "--into", dir, "--to", to, "--despite", codes[1])
+	}
+	if exit, is := errors.AsType[*exec.ExitError](err); is && exit.ExitCode() == 9 {
+		v.t.Log(err)
+		v.note("late doubt")
+		return nil
+	}
+	return err
+}
+
 // restoreEnd restores the last moment that the status still promises.
 func (v *vault) restoreEnd() {
 	var to time.Time
@@ -216,14 +236,14 @@ func (v *vault) restoreEnd() {
 		return !to.IsZero()
 	})
 	dir := filepath.Join(v.work, "end")
-	must(v.t, v.machine("restore", "--into", dir, "--to", to.Format(time.RFC3339)))
+	must(v.t, v.restoreInto(dir, to.Format(time.RFC3339)))
 	must(v.t, os.RemoveAll(dir))
 }
 
 // restore returns an error unless a restore gives the data of the source.
 func (v *vault) restore() error {
 	dir := filepath.Join(v.work, "data")
-	if err := v.machine("restore", "--into", dir, "--to", "latest"); err != nil {
+	if err := v.restoreInto(dir, "latest"); err != nil {
 		return err
 	}
 	from := v.source()
