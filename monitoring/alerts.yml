@@ -111,7 +111,7 @@ groups:
         annotations:
           summary: "commits at the source make no progress, and do not wait for kingbus"
           runbook_url: "file:///usr/share/doc/kingbus/docs/outage/commits-hang.md"
-          next_step: "free space on the disk of the source, or run kingbus source failover --force"
+          next_step: "free space on the disk of the source, or run the failover command that kingbus status prints"
       - alert: KingbusFailoverNotReady
         expr: >-
           count by (job) (kingbus_verdict_info{writes="free", failover=~"blocked|after_crash"}) > 0
@@ -119,9 +119,9 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "kingbus_failover is auto, but kingbus would not replace a lost source"
+          summary: "kingbus_failover is auto, but a failover would wait for the source or for an operator"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#verdict_failover"
-          next_step: "kingbus source show says why, in the line failover"
+          next_step: "kingbus check --goal failover says why, such as a replica that differs from the source, and has the fix"
       - alert: KingbusFailoverSlow
         # The metric has gaps while a large transaction is applied.
         expr: max by (job) (last_over_time(kingbus_failover_backlog_seconds[2m])) > 30
@@ -183,7 +183,7 @@ groups:
           next_step: "kingbus check shows the finding and its fix"
       - alert: KingbusDataAtRisk
         # This includes a server that kingbus could not check.
-        expr: max by (job, code, server) (kingbus_findings{code=~"binlog_filter|unverified_copy|crashed_unsynced|crashed_relaxed|rows_differ"}) > 0
+        expr: max by (job, code, server) (kingbus_findings{code=~"binlog_filter|unverified_copy|crashed_unsynced|crashed_relaxed|rows_differ|missing_tables"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -102,8 +102,7 @@ func (s *Server) verdict(w http.ResponseWriter, yes bool, otherwise string) {
 }
 
 const (
-	defaultSwitch = 10 * time.Second
-	maxSwitch     = time.Hour
+	maxSwitch = time.Hour
 	// warningsTime limits how long a switchover waits for its warnings.
 	warningsTime = 3 * time.Second
 )
@@ -185,7 +184,7 @@ func (s *Server) switchSource(
 ) (roster.Switch, string, error) {
 	limit := time.Duration(ask.Seconds * float64(time.Second))
 	if limit == 0 {
-		limit = defaultSwitch
+		limit = roster.SwitchoverTime
 	}
 	if ask.To == "" && !ask.Failover || limit < 0 || limit > maxSwitch {
 		return roster.Switch{}, "", fail(api.CodeBadRequest,
@@ -201,9 +200,17 @@ func (s *Server) switchSource(
 	if err := want.CheckDespite(); err != nil {
 		return roster.Switch{}, "", &failure{code: api.CodeBadRequest, err: err}
 	}
+	source := s.snapshot().Source
 	var warnings []string
-	if v := s.snapshot().Source.Verdict; ask.Failover && v != nil && v.Loss.Code != verdict.LossNothing {
+	if v := source.Verdict; ask.Failover && v != nil && v.Loss.Code != verdict.LossNothing {
 		warnings = []string{"what the failover loses: " + v.Loss.Text}
+	}
+	facts := factsOf(source)
+	rehearses := ask.DryRun && facts.Linked && !ask.Force // its warnings say that no failover would begin
+	if !rehearses {
+		if err := s.refuseLoss(ctx, want, facts); err != nil {
+			return roster.Switch{}, "", &failure{code: api.CodeConflict, err: err}
+		}
 	}
 	if ask.DryRun {
 		sw, err := s.cfg.Servers.DryRun(ctx, want)
@@ -222,4 +229,25 @@ func (s *Server) switchSource(
 	started, err := s.cfg.Servers.Start(ctx, want, time.Now())
 	started.Warnings = append(started.Warnings, warnings...)
 	return started, fmt.Sprintf("switch the source to %q, failover: %v", ask.To, ask.Failover), err
+}
+
+// refuseLoss returns an error for a failover that can lose confirmed commits, unless the operator has accepted that.
+// It also looks for the other obstacles, so that the command in the error works.
+func (s *Server) refuseLoss(ctx context.Context, want roster.Switch, facts verdict.Facts) error {
+	why := facts.UnacceptedLoss()
+	if why == "" || !facts.Managed || !want.Failover || want.Promoted || want.Overrules(verdict.LossRefusal) {
+		return nil
+	}
+	switch {
+	case facts.Linked && !want.Force:
+		why, want.Force = why+". The source answers: use `kingbus source switch`, which loses no writes", true
+	case !facts.Linked && facts.MayHaveMore():
+		why += ". If you can, start the source, which loses nothing"
+	}
+	want.Despite = append(want.Despite, verdict.LossRefusal)
+	sw, err := s.cfg.Servers.DryRun(ctx, want)
+	if err != nil {
+		return fmt.Errorf("%s. So a failover needs --despite %s. Also, %w", why, verdict.LossRefusal, err)
+	}
+	return want.Offer(fmt.Errorf("%s can become the source, but %s", sw.To, why), want.To, verdict.LossRefusal)
 }

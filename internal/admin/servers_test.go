@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/switchover"
+	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/storage/stream"
@@ -134,4 +135,35 @@ func TestReplicaInEmergency(t *testing.T) {
 
 func (*idleStream) FindGTID(context.Context, gtid.GTID) (stream.Place, error) {
 	return stream.Place{}, stream.ErrNotYet
+}
+
+// readyServers has a replica that can become the source.
+type readyServers struct{ Servers }
+
+func (readyServers) DryRun(context.Context, roster.Switch) (roster.Switch, error) {
+	return roster.Switch{To: "db2"}, nil
+}
+
+func (readyServers) Start(_ context.Context, want roster.Switch, _ time.Time) (roster.Switch, error) {
+	return want, nil
+}
+
+// TestFailoverRefusesLoss: neither force nor a name accepts a loss.
+func TestFailoverRefusesLoss(t *testing.T) {
+	st := sample()
+	st.Source.Facts = &verdict.Facts{Managed: true, Guarantee: &verdict.Guarantee{}, Ending: verdict.EndShutdown}
+	s := newServer(t, st, exporter{})
+	s.cfg.Servers = readyServers{s.cfg.Servers}
+	for body, want := range map[string]string{
+		`{"failover":true}`:                         "`kingbus source failover --despite loss`",
+		`{"failover":true,"dry_run":true}`:          "`kingbus source failover --despite loss`",
+		`{"failover":true,"force":true,"to":"db2"}`: "`kingbus source failover db2 --despite loss --force`",
+		`{"failover":true,"despite":["loss"]}`:      "",
+	} {
+		w := send(s, "POST", "/api/v1/source/switch", "application/json", body)
+		if (w.Code == http.StatusConflict) != (want != "") || !strings.Contains(w.Body.String(), want) ||
+			want == "" && w.Code >= http.StatusBadRequest {
+			t.Errorf("%s: %d %s, want %q", body, w.Code, w.Body, want)
+		}
+	}
 }

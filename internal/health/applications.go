@@ -269,31 +269,6 @@ func accountsNotCompared(c *Case) Findings {
 	})
 }
 
-const optionsAdvice = "On the source's machine, `kingbus server options --all` prints its options, which " +
-	"`kingbus server install --options FILE` installs on the replica's machine"
-
-func otherSettings(c *Case) (all Findings) {
-	names := sysvar.With(sysvar.Statements)
-	if c.Variables["time_zone"] == "SYSTEM" && c.differs("time_zone") == "" && c.Source.Knows(instance.GTIDs) {
-		names = append(names, "system_time_zone") // that of a lost source can be from before daylight saving time
-	}
-	if !c.Has("transaction_isolation") || !c.Source.Has("transaction_isolation") {
-		names = append(names, "tx_isolation") // before MariaDB 11.1
-	}
-	for _, name := range names {
-		text := c.differs(name)
-		if text != "" && sysvar.Is(name, sysvar.Secret) {
-			text = "its " + name + " differs from that of the source"
-		}
-		all = append(all, when(text != "", Finding{
-			Text:   text,
-			Next:   "give both the same value, or applications behave differently after a switchover. " + optionsAdvice,
-			Detail: name + " = " + c.Variables[name] + " after " + c.Source.Variables[name],
-		})...)
-	}
-	return all
-}
-
 func lowerLimits(c *Case) (all Findings) {
 	for _, name := range sysvar.With(sysvar.Limit) {
 		limit := func(s *instance.State) int64 {

@@ -37,9 +37,7 @@ func suspectTables(c *Case) (all Findings) {
 		case c.Source == nil:
 			f.Next = c.compareAdvice(tableFlags(r.Scope)) + ". That ends this finding if the tables are equal, and " +
 				"the replica does not have the same doubt. Otherwise, " + accept
-		case slices.ContainsFunc(c.SourceRecords, func(its distrust.Record) bool {
-			return its.Shares(r) && its.Covers(r.Scope)
-		}):
+		case r.SharedBy(c.SourceRecords):
 			f.Next, f.spares = "the source has the same doubt, so it blocks no switch. To end it, "+accept, lastResort|Suspect
 		default:
 			f.Next = c.compareAdvice(tableFlags(r.Scope)) + ", and ends this finding for each equal table. " +

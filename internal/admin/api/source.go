@@ -100,8 +100,9 @@ type SwitchSource struct {
 	Failover bool `json:"failover,omitempty"`
 	// Force lets a failover replace a source that still answers, for example because its disk is full.
 	Force bool `json:"force,omitempty"`
-	// Despite overrules refusals of a failover that names its server. The codes are replication,
-	// errant_transactions, crashed_relaxed and hook. The refusal and the warnings say what each one costs.
+	// Despite overrules refusals. Both kinds of switch have the codes rows_differ, missing_tables and other_settings.
+	// A failover also has loss, replication, errant_transactions, crashed_relaxed and hook. A switchover also has
+	// suspect_tables, unverified_copy and crashed_tables. The refusal and the warnings say what each one costs.
 	Despite []string `json:"despite,omitempty"`
 	// Promoted means that another tool has already made the server the source. kingbus only follows
 	// it.

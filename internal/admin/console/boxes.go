@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/settings/config"
 )
@@ -50,6 +51,15 @@ type topology api.Topology
 // action returns a command for the machine of the node that shows the page.
 func (t topology) action(label string, words ...any) action {
 	return t.actionOn(t.Node, label, words...)
+}
+
+// failover returns the command for a failover, with what the operator would have to accept.
+func (t topology) failover(label string, args ...any) action {
+	words := append([]any{"source", "failover"}, args...)
+	if t.Verdict.Failover.DespiteLoss {
+		label, words = label+", and risk confirmed commits", append(words, "--despite", verdict.LossRefusal)
+	}
+	return t.action(label, words...)
 }
 
 // actionOn returns a command for the machine of a node, which may have several nodes.
@@ -121,7 +131,7 @@ func (t topology) sourceBox() box {
 	default:
 		b.State, b.Level = "not connected", bad
 		if len(t.Servers) > 1 {
-			b.Actions = []action{t.action("If it is lost, replace it", "source", "failover")}
+			b.Actions = []action{t.failover("If it is lost, replace it")}
 		}
 	}
 	if sw := t.Switch; sw != nil && sw.Ended() {

@@ -128,7 +128,7 @@ func (t topology) judgeServer(b *box, l fleet.Listed) {
 		if l.Name == t.Failover.To {
 			b.State, b.Level = "can take over", good
 		}
-		b.Actions = []action{t.action("If the source is lost, replace it", "source", "failover", "--to", l.Name)}
+		b.Actions = []action{t.failover("If the source is lost, replace it", "--to", l.Name)}
 	case idle && l.State.ReadOnly:
 		b.State, b.Actions = "is not a replica", rejoin
 	case l.Obstacle != "":

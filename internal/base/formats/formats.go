@@ -188,13 +188,14 @@ func incidentSettings() []Record {
 		{Setting, "emergency", 7, nil, "an emergency without a majority, until kingbus protects the source again"},
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
 		{Setting, "shut-out", 8, nil, "the accounts of applications that each managed server lacks or has locked"},
-		{Setting, "switch-terms", 7, nil, "what a failover overrules, and whether its server was stopped"},
+		{Setting, "switch-terms", 7, nil, "what a switch overrules, and whether its server was stopped"},
 		{
 			Setting, "former/", Rewind, map[string]uint16{"pos": Healing, "doubts": Healing, "fenced": Healing},
 			"how a replaced source has ended, until it is a replica, by name",
 		},
 		{Setting, "interrupted/", Interrupted, nil, "`true` for a replica that a failed promotion may have stopped"},
 		{Setting, HeardKey, Heard, nil, "the last sign of life of an idle source that skips the sync of its binlog"},
+		{Setting, SourceValuesKey, SourceValues, nil, "the source's time zone, `sql_mode`, character set and collation"},
 		{Setting, "stopping/", Stopping, nil, "the last process of a server that has announced its stop, by name"},
 		{Setting, "crashed/", 8, nil, "the tables without transactions of a former source that has crashed, by name"},
 		{

@@ -3,6 +3,16 @@ package formats
 // VariablesKey is the key of the setting that holds the variables.
 const VariablesKey = "variables"
 
+// AfterCrash is the data format from which a failover after a crash without strict semi-sync needs
+// failover-accept-loss=after-crash.
+const AfterCrash = 12
+
+// SourceValuesKey is the setting with those variables of the source that a failover gives to the new one.
+const SourceValuesKey = "source-values"
+
+// SourceValues is the data format of SourceValuesKey. An older leader would not keep it up to date.
+const SourceValues = 12
+
 // Variable declares a variable of SET GLOBAL. Older nodes log an error for an unknown variable, and
 // ignore its value.
 type Variable struct {
@@ -44,7 +54,10 @@ func Variables() []Variable {
 		{Name: "kingbus_archive_retain_monthly", Since: LongTerm},
 		{Name: "kingbus_archive_retain_yearly", Since: LongTerm},
 		{Name: "kingbus_backup_overdue", Since: 8},
-		{Name: "kingbus_failover_accept_loss", Since: 5, IgnoredBy: "0.3.0"},
+		{
+			Name: "kingbus_failover_accept_loss", Since: 5, IgnoredBy: "0.3.0",
+			Later: map[string]uint16{"after-crash": AfterCrash},
+		},
 		{Name: "kingbus_rejoin", Since: 7, Later: map[string]uint16{"rebuild": Healing}},
 		{Name: "kingbus_primary_networks", Since: 8},
 		{Name: "kingbus_loopback_clients", Since: 9},

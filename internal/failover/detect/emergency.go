@@ -70,7 +70,8 @@ func waitsAgain(ctx context.Context, r review) (bool, error) {
 		return false, nil
 	case values.FailoverAcceptLoss:
 		return true, nil
-	case g == nil || !g.SemiSync || values.Failover == variable.FailoverAuto && len(g.Bypasses) > 0:
+	case g == nil || !g.SemiSync,
+		values.Failover == variable.FailoverAuto && len(g.Bypasses) > 0 && !values.FailoverAfterCrash:
 		return false, nil
 	}
 	st, err := stateOf(ctx, r.m.fleet, r.source) // the link's view is seconds old

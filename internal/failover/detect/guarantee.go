@@ -2,6 +2,7 @@ package detect
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 	"kingbus/internal/raftlog/meta"
 )
 
-// keepGuarantee runs on the leader. It stores the guarantee of a managed source, and tells the
+// keepGuarantee runs on the leader. It stores the guarantee and some variables of a managed source, and tells the
 // other nodes if its link is silent.
 func (m *Monitor) keepGuarantee(ctx context.Context) {
 	defer func() {
@@ -42,6 +43,7 @@ func (m *Monitor) keepGuarantee(ctx context.Context) {
 			})
 			linked := func(*roster.Roster) bool { return m.fleet.Host.Link().Since.Equal(link.Since) }
 			err, asked = m.fleet.Store.PutIf(ctx, roster.GuaranteeKey, value, linked), time.Now()
+			err = errors.Join(err, m.fleet.KeepValues(ctx, source, linked))
 		case !link.Followed && time.Since(asked) >= fleet.MaxSilence && m.seen(source.UUID).Open:
 			err, asked = m.noticeSemiSyncOff(ctx, source), time.Now()
 		}
@@ -78,11 +80,16 @@ func (m *Monitor) bypassed(uuid string, live *verdict.Guarantee) bool {
 	old, known := now.Source.Guarantee(uuid)
 	unread := len(live.Bypasses) > 0 || known && (old.Unread || len(old.Bypasses) > 0)
 	if !known {
-		sw := now.Last()
 		source, _ := m.fleet.LastSource()
-		unread = unread || sw == nil || sw.Promoted || !sw.SemiSync || sw.To != source.Name
+		unread = unread || !promotedStrict(now, source)
 	}
 	return unread && m.fleet.Stream.Status().Node.Format >= formats.Rewind
+}
+
+// promotedStrict reports whether kingbus has made a server the source with strict semi-sync.
+func promotedStrict(now *roster.Roster, source mysqlctl.Server) bool {
+	sw := now.Last()
+	return sw != nil && !sw.Promoted && sw.SemiSync && sw.To == source.Name
 }
 
 func bypassDoubt(f verdict.Facts, stored roster.Guarantee) string {

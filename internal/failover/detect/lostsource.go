@@ -182,7 +182,7 @@ func (r *Reach) seekSuccessor(ctx context.Context, l fleet.Link, failed error) (
 	applied := group.Status().Applied // read this before the members, so that none seems to be behind
 	last := r.LastMove()
 	to, advice := candidates{
-		members: group.Members(), applied: applied, reaches: r.answers(),
+		members: group.Members(), applied: applied, reaches: r.answers(), despite: r.cfg.Monitor.Facts().DespiteFlag(),
 		movedJustNow: last != nil && last.To == r.cfg.Name && now.Sub(last.At) < moveEvery && !r.locked(),
 	}.successor()
 	if to == "" && source.IsFull(failed) {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
@@ -235,7 +236,7 @@ func (m *Monitor) Objection() error {
 	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
 		why := cmp.Or(v.Obstacle, v.Text)
 		return fmt.Errorf("the source is lost, and kingbus does not replace it by itself: %s. To go on: %s", why,
-			cmp.Or(v.Next, "`kingbus source failover`"))
+			cmp.Or(v.Next, "`kingbus source failover"+f.DespiteFlag()+"`"))
 	}
 	return nil
 }
@@ -249,6 +250,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	last, _ := now.Unattended() // the leader logs the error
 	f := verdict.Facts{
 		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,
+		AcceptCrash: values.FailoverAfterCrash, OlderFormat: st.Node.Format < formats.AfterCrash,
 		AcceptLoss: values.FailoverAcceptLoss, Linked: link.Followed, Stopped: link.Stopped,
 		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: st.Executed.IsMaria(),
 		Guarantee: link.Guarantee, Witnessed: seen.Direct, Delay: values.FailoverDelay, Pause: m.pause.pauseLeft(now),
@@ -270,7 +272,8 @@ func (m *Monitor) Facts() verdict.Facts {
 	f.Backlog, f.Detection = m.surveys.knownBacklog(st.Epoch), closedAfter
 	m.addStall(&f, now, values)
 	f.CrashedRelaxed, f.Relaxed = now.RelaxedServers(source.Name, f.Linked)
-	f.Differing, f.DifferingSpares = now.DifferingServers(source, f.Candidate)
+	doubted := now.Doubted(source, f.Candidate)
+	f.Differing, f.Suspect, f.SuspectSpares = doubted.Differing, doubted.Suspect, doubted.SuspectSpares
 	f.SkipsBinlogSync, f.Short = now.Relaxed(source.UUID).Own, seen.Short && !f.Linked
 	f.Emergency = now.Source.Emergency
 	f.Unguarded = now.Unguarded(source)
@@ -278,7 +281,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	if seen.Answers {
 		f.AnswersAt = source.Address()
 	}
-	f.Guarantee = fleet.GuaranteeOf(now, source.UUID, link)
+	f.Guarantee, f.PromotedStrict = fleet.GuaranteeOf(now, source.UUID, link), promotedStrict(now, source)
 	scarce := ""
 	if link.User == source.User { // the findings are about the managing account
 		scarce = textOf(f.Findings, health.LowQuota, source.Name)

@@ -295,6 +295,8 @@ type candidates struct {
 	reaches map[string]bool        // the answers, by name
 	// movedJustNow means that leadership has moved to this node within moveEvery.
 	movedJustNow bool
+	// despite is verdict.Facts.DespiteFlag.
+	despite string
 }
 
 // successor chooses the voter that takes over. If there is none, advice has the next step for an
@@ -327,8 +329,9 @@ func (c candidates) successor() (to, advice string) {
 	case len(unfit) > 0:
 		return "", checkNetwork + "Another node reaches the source, but cannot lead yet: " + strings.Join(unfit, ", ")
 	case len(unable) > 0:
-		return "", "check that the source runs and accepts connections. If it is lost, `kingbus source failover` " +
-			"makes another server the source. These nodes cannot follow it either: " + strings.Join(unable, ", ")
+		return "", "check that the source runs and accepts connections. If it is lost, `kingbus source failover" +
+			c.despite + "` makes another server the source. These nodes cannot follow it either: " +
+			strings.Join(unable, ", ")
 	}
 	return "", ""
 }

@@ -68,7 +68,7 @@ func TestSuccessor(t *testing.T) {
 			t.Errorf("%s: got %q, %q, want %q, %q", tc.name, to, advice, tc.to, tc.advice)
 		}
 	}
-	c := candidates{members{self, n2}, applied, answers{"n2": true}, true}
+	c := candidates{members{self, n2}, applied, answers{"n2": true}, true, ""}
 	if to, advice := c.successor(); to != "" ||
 		!strings.Contains(advice, "n2 reaches the source, but leadership has just moved") {
 		t.Errorf("leadership moved just now: got %q, %q", to, advice)

@@ -64,7 +64,9 @@ func (m *Monitor) survey(ctx context.Context) {
 // Alternatives returns those of the last survey if this node leads.
 func (m *Monitor) Alternatives() fleet.Alternatives {
 	a := *m.surveys.alternatives.Load()
-	a.Automatic, a.Manual = verdict.ShortSource(m.Facts(), *m.shortDoubt.Load())
+	f := m.Facts()
+	a.Automatic, a.Manual = verdict.ShortSource(f, *m.shortDoubt.Load())
+	a.Despite = f.DespiteFlag()
 	return a
 }
 

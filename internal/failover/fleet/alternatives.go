@@ -1,6 +1,8 @@
 package fleet
 
 import (
+	"strings"
+
 	"kingbus/internal/base/input"
 	"kingbus/internal/replication/source"
 )
@@ -24,12 +26,17 @@ type Alternatives struct {
 	// Automatic and Manual are the results of verdict.ShortSource.
 	Automatic bool
 	Manual    string
+	// Despite is verdict.Facts.DespiteFlag.
+	Despite string
 }
 
 // Advise returns the next step for a problem of the link. The way that keeps the most data comes first.
 func (a Alternatives) Advise(p source.Problem) string {
 	if p.Denied() && a.Prepare != "" {
 		p.Action += ". " + a.Prepare
+	}
+	if p.PowerLoss { // package source does not know what a failover can lose
+		p.Action = strings.Replace(p.Action, source.ForcedFailover, source.ForcedFailover+a.Despite, 1)
 	}
 	if p.PowerLoss && a.Automatic {
 		p.Action = "wait: kingbus replaces the source by itself"
@@ -57,8 +64,8 @@ func (a Alternatives) Advise(p source.Problem) string {
 	if a.ByTool {
 		failover = "stop it, so that your failover tool or its cluster replaces it"
 	} else if a.Replica != "" {
-		failover = "`kingbus source failover " + input.Shell(a.Replica) + " --force` promotes a replica with all " +
-			"commits that kingbus has, but without those that only the source has"
+		failover = "`kingbus source failover " + input.Shell(a.Replica) + " --force" + a.Despite +
+			"` promotes a replica with all commits that kingbus has, but without those that only the source has"
 	}
 	const lost = "the source has lost its data by accident, "
 	if p.Denied() || p.Diverged && (p.Kind == source.KindBehind || p.Kind == source.KindReset) {

@@ -19,6 +19,9 @@ import (
 // A handover refuses a replica to which applications cannot log in, but a failover takes it as the last resort. After
 // a planned stop, that would turn a restart into an outage that only an operator can end. So the handover pauses
 // automatic failover, and the leader ends that pause as soon as it is of no use.
+//
+// The same holds for a replica with another time zone or sql_mode. In a rolling change of such an option, the source
+// returns with the replica's value, while a failover would give the replica the old one.
 
 // returnTime is how long failovers wait for the source at most.
 const returnTime = 5 * time.Minute
@@ -59,29 +62,51 @@ func shutsOut(l Listed, unseen []string) bool {
 	return len(shutOutOf(l)) > 0
 }
 
-// onlyShutsOut reports whether logins are the only obstacle to a switchover, and concern an account that may be in use.
-func onlyShutsOut(l Listed, source instance.State) bool {
-	other := func(f health.Finding) bool {
-		return f.ID != health.NoAccount && f.ID != health.LockedOut && f.ID != health.RowsDiffer
+// otherSettingsOf returns the differences in the settings of a replica that refuse a switchover.
+func otherSettingsOf(l Listed) (texts []string) {
+	for _, f := range l.Findings.With(health.BlocksSwitchover) {
+		if f.ID == health.OtherSettings {
+			texts = append(texts, f.Text)
+		}
 	}
-	return !l.Source && !l.stopping && shutsOut(l, unseenOf(l, source)) &&
+	return texts
+}
+
+// isWorseThanWaiting reports whether the return of the source is better than a failover to a replica.
+func isWorseThanWaiting(l Listed, unseen []string) bool {
+	return shutsOut(l, unseen) || len(otherSettingsOf(l)) > 0
+}
+
+// needsWait reports whether that is so for a replica that has no other obstacle to a handover.
+func needsWait(l Listed, source instance.State) bool {
+	other := func(f health.Finding) bool {
+		return !slices.Contains([]string{health.NoAccount, health.LockedOut, health.OtherSettings}, f.ID) &&
+			!f.Has(health.Suspect)
+	}
+	return !l.Source && !l.stopping && isWorseThanWaiting(l, unseenOf(l, source)) &&
 		!slices.ContainsFunc(l.Findings.With(health.BlocksSwitchover|health.BlocksFailover), other)
 }
 
-// beginWait pauses automatic failover if a replica in list has only that obstacle. refusal is why no replica can take
+// beginWait pauses automatic failover if a replica in list has only such obstacles. refusal is why no replica can take
 // over, and beginWait returns it with what follows from it.
 func (r Reader) beginWait(ctx context.Context, list []Listed, source mysqlctl.Server, refusal error) error {
 	var from instance.State
 	if i := slices.IndexFunc(list, func(l Listed) bool { return l.Name == source.Name }); i >= 0 {
 		from = list[i].state
 	}
-	i := slices.IndexFunc(list, func(l Listed) bool { return onlyShutsOut(l, from) })
+	i := slices.IndexFunc(list, func(l Listed) bool { return needsWait(l, from) })
 	if i < 0 || r.fleet.Stream.Status().Node.Format < formats.AwaitedSource {
 		return refusal
 	}
 	pause := roster.Pause{ID: rand.Text(), Left: returnTime, Server: source.Name, Unseen: unseenOf(list[i], from)}
-	pause.Why = roster.Clip("these accounts cannot log in to " + list[i].Name + ": " +
-		strings.Join(append(shutOutOf(list[i]), pause.Unseen...), ", "))
+	var why []string
+	if accounts := append(shutOutOf(list[i]), pause.Unseen...); len(accounts) > 0 {
+		why = append(why, "these accounts cannot log in to "+list[i].Name+": "+strings.Join(accounts, ", "))
+	}
+	if texts := otherSettingsOf(list[i]); len(texts) > 0 {
+		why = append(why, list[i].Name+" has other settings: "+strings.Join(texts, "; "))
+	}
+	pause.Why = roster.Clip(strings.Join(why, "; "))
 	err := r.rememberShutOut(ctx, list, source.Name) // first, because the leader may not have seen these clients
 	if err == nil {
 		err = r.fleet.Store.PutIf(ctx, roster.PauseKey, meta.Encode(pause),
@@ -94,13 +119,13 @@ func (r Reader) beginWait(ctx context.Context, list []Listed, source mysqlctl.Se
 	return fmt.Errorf("%w. So automatic failover waits up to five minutes for the return of %s", refusal, source.Name)
 }
 
-// EndWait ends the pause of a handover if its server is back or replaced, or if a failover would shut out no
-// application. seen are the settings before a survey, and likely is its result. The next call repeats what fails.
+// EndWait ends the pause of a handover if its server is back or replaced, or if a failover would be no
+// worse. seen are the settings before a survey, and likely is its result. The next call repeats what fails.
 func (f *Fleet) EndWait(ctx context.Context, seen *roster.Roster, source mysqlctl.Server, likely *Listed) {
 	if seen.Pause.Server == "" {
 		return
 	}
-	waits := seen.Pause.Server == source.Name && (likely == nil || shutsOut(*likely, seen.Pause.Unseen))
+	waits := seen.Pause.Server == source.Name && (likely == nil || isWorseThanWaiting(*likely, seen.Pause.Unseen))
 	if link := f.Host.Link(); waits && link.Followed && !link.Silent() {
 		ctx, cancel := context.WithTimeout(ctx, CheckTime)
 		defer cancel()

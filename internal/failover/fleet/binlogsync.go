@@ -135,6 +135,8 @@ func (v *SyncsSurvey) Obstacle(ctx context.Context, source mysqlctl.Server, test
 	switch {
 	case len(f.Now().Differences(source.UUID)) > 0:
 		return "a comparison has found different rows, so kingbus would not rebuild " + source.Name + " by itself"
+	case len(f.Now().Doubted(source, "").Suspect) > 0:
+		return "some tables are suspect, so kingbus might not rebuild " + source.Name + " by itself"
 	case x.Exists() && !x.Own:
 		return source.Name + " has had relaxed syncs until a moment ago"
 	case !slices.ContainsFunc(list, func(l Listed) bool { return !l.Source && v.replaces(ctx, l, from) }):

@@ -55,6 +55,7 @@ func (f *Fleet) Choose(
 		if err := r.failoverRefusal(ctx, l, sw); err != nil {
 			l.err = fmt.Errorf("%s: %w", l.Name, err)
 		}
+		l.overruled = len(l.Findings.With(health.BlocksFailover)) > 0
 	})
 	fit, err := r.fittest(list, health.BlocksFailover, failed)
 	if err != nil {
@@ -74,8 +75,9 @@ func (r Reader) best(replicas []Listed, unfit health.Effect) (string, error) {
 
 // fittest returns the replicas that a failover considers. A finding with an effect in unfit rules one out. failed has
 // the time of the last failed switch to each server. It prefers servers without one within roster.FailoverWindow,
-// and then the one for which it was longest ago. Then come different rows, the imported rows, the other findings
-// about the data, and the locks. A server that has crashed with relaxed syncs comes after all others.
+// and then the one for which it was longest ago. Then come suspect tables, the imported rows, the other findings
+// about the data, and the locks. A server that needs an operator's word, or that has crashed with relaxed syncs, comes
+// after all others.
 func (r Reader) fittest(replicas []Listed, unfit health.Effect, failed map[string]time.Time) ([]Listed, error) {
 	var fit []Listed
 	var obstacles []error
@@ -85,7 +87,7 @@ func (r Reader) fittest(replicas []Listed, unfit health.Effect, failed map[strin
 			obstacles = append(obstacles, l.err)
 		case l.stopping:
 			obstacles = append(obstacles, fmt.Errorf("%s: %w", l.Name, errStopping))
-		case refused != nil:
+		case refused != nil && !l.overruled:
 			obstacles = append(obstacles, fmt.Errorf("%s: %w", l.Name, refused))
 		case !l.state.ReadOnly && r.fleet.Now().Of(l.Name).Unfenced: // its fence could arrive after the promotion
 			obstacles = append(obstacles, errors.New(l.Name+": it still accepts writes after an earlier switch; "+
@@ -106,12 +108,15 @@ func (r Reader) fittest(replicas []Listed, unfit health.Effect, failed map[strin
 		if time.Since(failed[l.Name]) < roster.FailoverWindow {
 			last = uint64(failed[l.Name].UnixNano())
 		}
-		var crashed, differs, avoided, locked uint64
+		var overruled, crashed, suspect, avoided, locked uint64
+		if l.overruled {
+			overruled = 1
+		}
 		if l.Findings.Contains(health.CrashedRelaxed) {
 			crashed = 1
 		}
-		if l.Findings.Contains(health.RowsDiffer) {
-			differs = 1
+		if len(l.Findings.With(health.Suspect)) > 0 {
+			suspect = 1
 		}
 		for _, f := range l.Findings.With(health.Avoid) {
 			if f.ID != health.ApplierBlocked {
@@ -122,7 +127,7 @@ func (r Reader) fittest(replicas []Listed, unfit health.Effect, failed map[strin
 			locked = 1
 		}
 		return []uint64{
-			crashed, last, differs, l.state.Lacks(now.Imported).Count(),
+			overruled, crashed, last, suspect, l.state.Lacks(now.Imported).Count(),
 			uint64(len(l.Findings.With(health.Unfit))), avoided, locked,
 		}
 	}
@@ -167,7 +172,7 @@ func (f *Fleet) Admit(ctx context.Context, sw roster.Switch, from, to mysqlctl.S
 		old = f.liveOrigin(&source)
 	}
 	r.judge(ctx, &l, old)
-	err := refusal(&l, old, sw)
+	err := offer(refusal(&l, old, sw), &l, sw)
 	if sw.Failover {
 		err = r.failoverRefusal(ctx, &l, sw)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"kingbus/internal/base/formats"
@@ -12,6 +13,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 )
 
@@ -38,12 +40,30 @@ func (f *Fleet) lostOrigin(s mysqlctl.Server) origin {
 func (f *Fleet) LastState(s mysqlctl.Server) instance.State {
 	last := f.Stream.Status().Source
 	stored, known := f.Now().Source.Guarantee(s.UUID)
-	st := instance.Of(last.Variables, s.Maria())
+	variables := map[string]string{}
+	maps.Copy(variables, last.Variables)
+	maps.Copy(variables, f.Now().Source.Values(s.UUID))
+	st := instance.Of(variables, s.Maria())
 	st.Version, st.SemiSync = last.Version, st.SemiSync || known && stored.SemiSync || f.Host.Link().SemiSync
 	if !f.poller.filters.get(s).Restore(&st) {
 		st.Known |= instance.BinlogFilter // then a replica without a filter is the safe choice
 	}
 	return st
+}
+
+// KeepValues stores those variables of a followed source that a failover compares and sets. It changes nothing
+// unless linked is true for the settings.
+func (f *Fleet) KeepValues(ctx context.Context, s mysqlctl.Server, linked func(*roster.Roster) bool) error {
+	now, values := f.Stream.Status(), map[string]string{}
+	for _, name := range health.StoringVariables() {
+		if value, has := now.Source.Variables[name]; has {
+			values[name] = value
+		}
+	}
+	if now.Node.Format < formats.SourceValues || maps.Equal(values, f.Now().Source.Values(s.UUID)) {
+		return nil
+	}
+	return f.Store.PutIf(ctx, roster.ValuesKey, meta.Encode(roster.SourceValues{UUID: s.UUID, Values: values}), linked)
 }
 
 // caseOf returns a server as the source.
@@ -143,18 +163,26 @@ func (r Reader) judge(ctx context.Context, l *Listed, from origin) {
 	l.Findings = health.Judge(r.replicaCase(ctx, l, from))
 	if err := refusal(l, from, roster.Switch{}); err != nil {
 		l.Obstacle = err.Error()
-		l.onlyDiffers = refusal(l, from, roster.Switch{Despite: []string{health.RowsDiffer}}) == nil
+		l.onlySuspect = refusal(l, from, roster.Switch{Despite: suspectCodes(*l)}) == nil
 		l.OnlyFailover = !l.stopping && len(l.Findings.With(health.Unfit)) == 0 &&
 			len(from.Findings.With(health.BlocksSwitchover)) == 0
 	}
 	for _, f := range l.Findings.Open().Without(from.blocks() | health.Unready | health.ClaimCDC | health.Remark) {
-		if f.ID == "not_innodb" { // it concerns only a copy
+		if f.ID == "not_innodb" || f.Assign.Name != "" { // one concerns only a copy, and a failover sets the other
 			continue
 		}
 		if !from.Findings.Contains(f.ID) || f.ID == health.BinlogFilter { // otherwise, nothing gets worse
 			l.Warnings = append(l.Warnings, f.Line())
 		}
 	}
+}
+
+// suspectCodes returns the codes of the findings that only make tables of a replica suspect.
+func suspectCodes(l Listed) (codes []string) {
+	for _, f := range l.Findings.With(health.Suspect) {
+		codes = append(codes, f.ID)
+	}
+	return codes
 }
 
 // blocks returns the effect that keeps a replica from replacing this source.
@@ -174,7 +202,8 @@ func refusal(l *Listed, from origin, sw roster.Switch) error {
 	own := slices.DeleteFunc(l.Findings.With(from.blocks()), func(f health.Finding) bool {
 		return f.ID == health.OtherVersion && sw.Older ||
 			(f.ID == health.LockedOut || f.ID == health.NoAccount) && sw.LockOut ||
-			sw.Overrules(f.ID) || f.ID == health.PriorityNever && sw.Promoted
+			sw.Overrules(f.ID) ||
+			sw.Promoted && (f.ID == health.PriorityNever || f.ID == health.OtherSettings || f.Has(health.Suspect))
 	})
 	err := from.Findings.With(health.BlocksSwitchover).Refusal()
 	if err != nil && len(own.With(health.BlocksControl)) == 0 {

@@ -17,6 +17,11 @@ func (r Reader) failoverRefusal(ctx context.Context, l *Listed, sw roster.Switch
 	if err := r.firm(ctx, l, obstacles); err != nil {
 		return fmt.Errorf("%w. That cannot be overruled, because %w", obstacles.Refusal(), err)
 	}
+	return offer(refused, l, sw)
+}
+
+// offer adds to the refusal of a server the command that overrules it, if there is one.
+func offer(refused error, l *Listed, sw roster.Switch) error {
 	var open *health.Refused
 	if !errors.As(refused, &open) {
 		return refused

@@ -51,29 +51,28 @@ func (f *Fleet) Stopping(ctx context.Context, c mysqlctl.Conn, name string) (boo
 	return st.Uptime < mark.Until, err
 }
 
-// Successor returns the best replica for a switchover from a source that stops. If there is none, failovers may have
+// Successor returns the switchover to the best replica from a source that stops. If there is none, failovers may have
 // to wait for that source: see beginWait.
-func (f *Fleet) Successor(ctx context.Context, from mysqlctl.Server) (string, error) {
+func (f *Fleet) Successor(ctx context.Context, from mysqlctl.Server) (roster.Switch, error) {
 	r, done := f.Asking(CheckTime)
 	defer done()
 	list, err := r.lookAll(ctx, sourceParts, replicaParts|instance.Definers|instance.LockTrial)
 	if err != nil {
-		return "", err
+		return roster.Switch{}, err
 	}
 	r.judgeAll(ctx, list)
 	replicas := slices.DeleteFunc(slices.Clone(list), func(l Listed) bool { return l.Name == from.Name })
+	despite := map[string][]string{}
 	for i, l := range replicas {
-		if l.onlyDiffers { // it stays the last choice
-			for k := range l.Findings {
-				l.Findings[k].Effects &^= health.BlocksSwitchover
-			}
+		if l.onlySuspect { // otherwise, a failover would promote it after an outage
+			replicas[i].overruled, despite[l.Name] = true, suspectCodes(l)
 		} else if l.Obstacle != "" {
 			replicas[i].err = fmt.Errorf("%s: %s", l.Name, l.Obstacle)
 		}
 	}
 	to, err := r.best(replicas, health.BlocksSwitchover)
 	if err != nil {
-		return "", r.beginWait(ctx, list, from, err)
+		return roster.Switch{}, r.beginWait(ctx, list, from, err)
 	}
-	return to, nil
+	return roster.Switch{To: to, Despite: despite[to]}, nil
 }

@@ -292,7 +292,7 @@ func (p *Plan) planLeft(s *server) {
 		case (l.ID == "replication_delay" || l.ID == health.ReplicationFilter) && s.peculiarity() != "" &&
 			p.hasCandidate():
 			continue // warnOfReplica has named it
-		case !l.Has(health.Lacking):
+		case !l.Has(health.Lacking), l.ID == health.OtherSettings: // only the operator knows which value is right
 			p.owe("%s: %s", s.Name, l.Line())
 			continue
 		case l.ID == "replication" && s.empty:

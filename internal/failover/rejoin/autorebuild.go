@@ -93,6 +93,9 @@ func (a *Automatic) mayDestroy(ctx context.Context, p copyPlan) error {
 	case !p.copied.ContainsSet(p.state.Executed.Intersect(a.fleet.Stream.Status().WithImported())): // see replacedBy
 		return &leftError{why: p.From + " has not applied all transactions from before the failover"}
 	}
+	if err := a.keepsRightRows(p.to); err != nil {
+		return err
+	}
 	if err := a.checkRedundancy(ctx, p.to); err != nil {
 		return err
 	}

@@ -157,9 +157,24 @@ func (a *Automatic) mayRewind(s mysqlctl.Server, f roster.Former) error {
 	return nil
 }
 
+// keepsRightRows returns a *leftError if a former source may have the only right rows, because the present one has
+// suspect tables.
+func (a *Automatic) keepsRightRows(s mysqlctl.Server) error {
+	source, _ := a.fleet.LastSource()
+	found := a.fleet.Now().Wrong.SuspectBeyond(source.UUID, s.UUID)
+	if len(found) == 0 {
+		return nil
+	}
+	return &leftError{why: "it may have the only right rows of " + found[0].Names() + ", which are suspect at " +
+		source.Name + ": see `kingbus check`"}
+}
+
 // rewindByItself begins a rewind or a rebuild if no client has got a confirmation for the errant transactions.
 func (a *Automatic) rewindByItself(ctx context.Context, s mysqlctl.Server, f roster.Former, errant gtid.Set) error {
 	err := a.mayRewind(s, f)
+	if err == nil {
+		err = a.keepsRightRows(s)
+	}
 	if err == nil {
 		err = a.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
 			return checkEnding(ctx, c, f, errant, func() (mysqlctl.FileEnd, error) { return c.EndOf(ctx, f.End()) })

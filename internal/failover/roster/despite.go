@@ -9,42 +9,86 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/health"
+	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
 )
 
-// An operator who names the server of a failover can overrule some refusals by their codes: see Switch.Despite.
-// No code lets a server become the source without all that kingbus has.
+// An operator can overrule some refusals by their codes: see Switch.Despite. No code lets a server become the source
+// without all that kingbus has.
 
-// HookCode is the code for a hook that fails. The other codes are those of findings.
+// HookCode is the code for a hook that fails. The other codes are verdict.LossRefusal, and those of findings.
 const HookCode = "hook"
 
+// kind is a set of kinds of switch.
+type kind uint8
+
+const (
+	switchover kind = 1 << iota
+	failover
+)
+
+const (
+	differsCost = "the new source lacks data of the old one, or has other data"
+	suspectCost = "the new source may have wrong rows in these tables"
+)
+
+// overrulable has the codes, the switches that they apply to, and what it costs to overrule each.
+var overrulable = []struct {
+	code string
+	in   kind
+	cost string
+}{
+	{verdict.LossRefusal, failover, "the new source lacks each confirmed commit that only the old one has"},
+	{health.Replication, failover, "kingbus starts its replication, and it applies everything that kingbus has, " +
+		"also a statement for which it was stopped"},
+	{health.ErrantTransactions, failover, "its errant transactions stay in the data of the new source. Replicas and " +
+		"CDC tools get them late, and from a MariaDB perhaps never, so their data can differ, and they can stop"},
+	{health.CrashedRelaxed, failover, "the new source may lack confirmed rows, and its replicas can stop or differ"},
+	{HookCode, failover, "kingbus goes on if the hook fails, so do its work by hand, such as fencing the old " +
+		"source, or moving an address"},
+	{health.RowsDiffer, switchover | failover, differsCost},
+	{health.MissingTables, switchover | failover, differsCost},
+	{health.OtherSettings, switchover | failover, "applications can store other times and texts from then on"},
+	{health.SuspectTables, switchover, suspectCost},
+	{health.UnverifiedCopy, switchover, suspectCost},
+	{health.CrashedTables, switchover, suspectCost},
+}
+
+func (s *Switch) kind() kind {
+	if s.Failover {
+		return failover
+	}
+	return switchover
+}
+
+// DespiteCodes returns the codes that this kind of switch can overrule.
+func (s *Switch) DespiteCodes() (codes []string) {
+	for _, x := range overrulable {
+		if x.in&s.kind() != 0 {
+			codes = append(codes, x.code)
+		}
+	}
+	return codes
+}
+
 // costOf returns what it costs to overrule a code, or "" if that is not possible.
-func costOf(code string) string {
-	switch code {
-	case health.Replication:
-		return "kingbus starts its replication, and it applies everything that kingbus has, " +
-			"also a statement for which it was stopped"
-	case health.ErrantTransactions:
-		return "its errant transactions stay in the data of the new source. Replicas and CDC tools get them late, " +
-			"and from a MariaDB perhaps never, so their data can differ, and they can stop"
-	case health.CrashedRelaxed:
-		return "the new source may lack confirmed rows, and its replicas can stop or differ"
-	case HookCode:
-		return "kingbus goes on if the hook fails, so do its work by hand, such as fencing the old source, or " +
-			"moving an address"
+func (s *Switch) costOf(code string) string {
+	for _, x := range overrulable {
+		if x.code == code && x.in&s.kind() != 0 {
+			return x.cost
+		}
 	}
 	return ""
 }
 
 // CheckDespite returns why the field Despite of a request is invalid.
 func (s *Switch) CheckDespite() error {
-	if len(s.Despite) > 0 && (!s.Failover || s.Promoted || s.To == "") {
-		return errors.New("despite is only for a failover that names its server")
+	if len(s.Despite) > 0 && s.Promoted {
+		return errors.New("despite is not for a server that another tool has promoted")
 	}
 	for _, code := range s.Despite {
-		if costOf(code) == "" {
-			return fmt.Errorf("%.80q cannot be overruled; the codes are %s, %s, %s and %s", code, health.Replication,
-				health.ErrantTransactions, health.CrashedRelaxed, HookCode)
+		if s.costOf(code) == "" {
+			return fmt.Errorf("%.80q cannot be overruled; the codes are %s", code, strings.Join(s.DespiteCodes(), ", "))
 		}
 	}
 	return nil
@@ -58,29 +102,38 @@ func sortedCodes(codes []string) []string { return slices.Compact(slices.Sorted(
 // Costs returns a warning for each overruled code.
 func (s *Switch) Costs() (warnings []string) {
 	for _, code := range sortedCodes(s.Despite) {
-		warnings = append(warnings, "despite "+code+": "+costOf(code))
+		warnings = append(warnings, "despite "+code+": "+s.costOf(code))
 	}
 	return warnings
 }
 
-// Offer adds to a refusal the command that overrules its codes, and the cost, if there is such a command.
+// Offer adds to a refusal the command that overrules its codes, and the cost, if there is such a command. server is ""
+// for a failover that chooses one.
 func (s *Switch) Offer(refused error, server string, codes ...string) error {
 	var costs []string
-	for _, code := range codes {
-		costs = append(costs, costOf(code))
+	for _, code := range sortedCodes(codes) {
+		costs = append(costs, s.costOf(code))
 	}
-	if !s.Failover || len(codes) == 0 || slices.Contains(costs, "") {
+	if s.Promoted || len(codes) == 0 || slices.Contains(costs, "") {
 		return refused
 	}
-	command := "kingbus source failover " + input.Shell(server) + " --despite " +
-		strings.Join(sortedCodes(slices.Concat(s.Despite, codes)), ",")
-	if s.Force {
-		command += " --force"
+	words, usual := []string{"kingbus source switch"}, SwitchoverTime
+	if s.Failover {
+		words, usual = []string{"kingbus source failover"}, FailoverTime
 	}
-	if s.Seconds > FailoverTime.Seconds() {
-		command += fmt.Sprintf(" --timeout %.0fs", s.Seconds)
+	add := func(wanted bool, word string) {
+		if wanted {
+			words = append(words, word)
+		}
 	}
-	return fmt.Errorf("%w. To go on anyway, run `%s`. The cost: %s", refused, command, strings.Join(costs, "; "))
+	add(server != "", input.Shell(server))
+	add(true, "--despite "+strings.Join(sortedCodes(slices.Concat(s.Despite, codes)), ","))
+	add(s.Force, "--force")
+	add(s.Older && !s.Failover, "--older")
+	add(s.LockOut && !s.Failover, "--lock-out")
+	add(s.Seconds > usual.Seconds(), fmt.Sprintf("--timeout %.0fs", s.Seconds))
+	return fmt.Errorf("%w. To go on anyway, run `%s`. The cost: %s", refused, strings.Join(words, " "),
+		strings.Join(slices.Compact(costs), "; "))
 }
 
 // storedTerms is the value of TermsKey. It counts only for the switch with its ID.

@@ -102,23 +102,6 @@ func (r *Roster) Differing(uuid, source string) (all []health.Difference) {
 	return all
 }
 
-// DifferingServers returns Differing and DifferingSpares of verdict.Facts. candidate is "" if it is unknown.
-func (r *Roster) DifferingServers(source mysqlctl.Server, candidate string) (used, spares []string) {
-	if r.Switching() && r.last.To != "" {
-		candidate = r.last.To
-	}
-	for _, s := range r.servers {
-		switch {
-		case len(r.Differing(s.UUID, source.UUID)) == 0:
-		case s.Name == source.Name, s.Name == candidate, candidate == "" && s.Priority != mysqlctl.Never:
-			used = append(used, s.Name)
-		case s.Priority != mysqlctl.Never:
-			spares = append(spares, s.Name)
-		}
-	}
-	return used, spares
-}
-
 // SwapDifference replaces a difference, or removes it if with is zero. It returns ErrChanged if a third one is stored.
 func (s *Store) SwapDifference(ctx context.Context, old, with Difference) error {
 	return s.Update(meta.Automatic(ctx), func(now *Roster) (Change, error) {

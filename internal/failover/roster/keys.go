@@ -36,6 +36,7 @@ const (
 	EventsKey    = "events"
 	SchedulerKey = "scheduler"
 	HeardKey     = formats.HeardKey
+	ValuesKey    = formats.SourceValuesKey
 )
 
 // The other keys. Roster describes the values. The number of a rewind follows rewindPrefix.
@@ -84,6 +85,7 @@ var clusterKeys = map[string]func(*Roster, []byte){
 	EventsKey:    func(r *Roster, v []byte) { r.Source.eventsErr = meta.Decode(v, &r.Source.events) },
 	SchedulerKey: func(r *Roster, v []byte) { lenient(v, &r.Source.Scheduler) },
 	HeardKey:     func(r *Roster, v []byte) { lenient(v, &r.Source.heard) },
+	ValuesKey:    func(r *Roster, v []byte) { lenient(v, &r.Source.values) },
 	ChainKey: func(r *Roster, v []byte) {
 		if meta.Decode(v, &r.Source.Chain) != nil {
 			r.Source.Chain = mysqlctl.Chain{}

@@ -47,6 +47,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[storedFailovers](t, formats.Setting, failoversKey)
 	formattest.Check[int64](t, formats.Setting, DelayPrefix)
 	formattest.Check[Heard](t, formats.Setting, HeardKey)
+	formattest.Check[SourceValues](t, formats.Setting, ValuesKey)
 	formattest.Check[Pause](t, formats.Setting, PauseKey)
 	formattest.Check[[]mysqlctl.Node](t, formats.Setting, NodesKey)
 	formattest.Check[uint64](t, formats.Setting, attendedKey)

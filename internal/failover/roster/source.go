@@ -28,6 +28,7 @@ type Source struct {
 	events                    map[string]bool
 	eventsErr                 error
 	heard                     Heard
+	values                    SourceValues
 }
 
 // Guarantee is the value of GuaranteeKey: the source's verdict.Guarantee when a leader last had a
@@ -39,6 +40,21 @@ type Guarantee struct {
 	Bypasses []string `json:"bypasses,omitempty"`
 	// Unread means that kingbus has not caught up since the source could last confirm commits without it.
 	Unread bool `json:"lapsed,omitempty"`
+}
+
+// SourceValues is the value of formats.SourceValuesKey: the health.StoringVariables of a source when a leader last had
+// a link. The stream has later changes only in memory.
+type SourceValues struct {
+	UUID   string            `json:"uuid"`
+	Values map[string]string `json:"values"`
+}
+
+// Values returns the stored variables if they are those of the server with a server_uuid.
+func (s *Source) Values(uuid string) map[string]string {
+	if !strings.EqualFold(s.values.UUID, uuid) {
+		return nil
+	}
+	return s.values.Values
 }
 
 // Scheduler is the value of SchedulerKey.

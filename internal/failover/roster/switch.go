@@ -51,8 +51,8 @@ type Switch struct {
 	Automatic bool `json:"automatic,omitempty"`
 	// Force allows a failover although the old source answers.
 	Force bool `json:"force,omitempty"`
-	// Despite has the codes of the refusals that the operator has overruled for a failover. A handover
-	// overrules rows_differ.
+	// Despite has the codes of the refusals that the operator has overruled. A handover overrules those for
+	// suspect tables.
 	Despite []string `json:"despite,omitempty"`
 	// Promoted reports that another tool has already promoted the new server. kingbus then only
 	// follows it.
@@ -120,9 +120,10 @@ func (s *Switch) Lost() bool { return s.Step == StepDrain || s.Step == StepUndo 
 // Tentative reports whether the switch has changed no server yet, so that it can end without StepUndo.
 func (s *Switch) Tentative() bool { return s.Step == StepCheck || s.Step == StepDrain }
 
-// yieldsTo reports whether the switch is an automatic failover before its fence, and want names its own server.
+// yieldsTo reports whether the switch is an automatic failover before its fence, and want has terms of its own.
 func (s *Switch) yieldsTo(want Switch) bool {
-	return s.Automatic && s.Failover && s.Step == StepCheck && want.Failover && want.To != ""
+	return s.Automatic && s.Failover && s.Step == StepCheck && want.Failover &&
+		(want.To != "" || len(want.Despite) > 0)
 }
 
 // Fenced reports whether no server accepts writes.
@@ -301,5 +302,8 @@ func (s *Switch) Current(now *Roster) error {
 // restores the old state does not, because this may take until the old source answers.
 func (s *Switch) NeedsSource() bool { return s.Fenced() && s.Step != StepUndo }
 
-// FailoverTime limits the time of the steps before the new server is promoted.
-const FailoverTime = time.Minute
+// The usual time limits for the steps before the new server is promoted.
+const (
+	FailoverTime   = time.Minute
+	SwitchoverTime = 10 * time.Second
+)

@@ -68,8 +68,12 @@ func (r *Runner) check(ctx context.Context, sw *roster.Switch, now *roster.Roste
 		err = r.adopt(ctx, sw, &to, candidate.Read().UUID)
 		candidate = candidate.WithUUID(to.UUID)
 	}
+	var values []health.Assignment
 	if err == nil && sw.Failover {
-		r.upgrades.id, r.upgrades.warning = sw.ID, versionWarning(candidate)
+		values, err = assignable(ctx, r.fleet, sw, candidate)
+	}
+	if err == nil && sw.Failover {
+		r.remarks.id, r.remarks.warning = sw.ID, versionWarning(candidate)
 		err = r.enlist(ctx, sw, candidate)
 	}
 	if err == nil && sw.Failover {
@@ -79,6 +83,8 @@ func (r *Runner) check(ctx context.Context, sw *roster.Switch, now *roster.Roste
 	}
 	if err == nil && !sw.Failover { // as a replica, it must be durable
 		err = r.fleet.Syncs().SyncBinlogNow(ctx, from)
+	} else if err == nil {
+		err = r.assign(ctx, sw, candidate, values)
 	}
 	if err != nil {
 		return err

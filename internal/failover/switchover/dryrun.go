@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/source"
 )
@@ -58,6 +59,10 @@ func (m *Commands) DryRun(ctx context.Context, want roster.Switch) (roster.Switc
 	}
 	to, _ := now.Server(sw.To) // it was found above
 	l, err := judge.Admit(ctx, want, from, to)
+	var values []health.Assignment
+	if err == nil && want.Failover {
+		values, err = assignable(ctx, judge, &want, l)
+	}
 	if l.Source {
 		err = fmt.Errorf("%s is the source already", sw.To)
 	}
@@ -70,6 +75,9 @@ func (m *Commands) DryRun(ctx context.Context, want roster.Switch) (roster.Switc
 	}
 	for _, warning := range l.Warnings {
 		sw.Warnings = append(sw.Warnings, subject+warning)
+	}
+	for _, a := range values {
+		sw.Warnings = append(sw.Warnings, subject+"the failover sets its "+a.Name+" to "+instance.Literal(a.Value))
 	}
 	if !want.Failover && !want.Promoted {
 		for _, f := range m.fleet.MissingTables(ctx, from, l).Open().Without(health.Remark) {

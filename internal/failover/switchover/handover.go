@@ -79,8 +79,21 @@ func (m *Commands) HandOver(ctx context.Context, name string) (roster.Handover, 
 	} else if now := m.fleet.Now(); !now.Same(before, roster.SwitchKey) && now.Last() != nil &&
 		now.Last().From == s.Name {
 		out.To = now.Last().To
+		if to, err := now.Server(out.To); err == nil && out.Reason == "" {
+			out.Reason = suspectRemark(now, to, s)
+		}
 	}
 	return out, nil
+}
+
+// suspectRemark names the doubts of a new source that the old one does not share, or returns "".
+func suspectRemark(now *roster.Roster, source, old mysqlctl.Server) string {
+	found := now.Wrong.SuspectBeyond(source.UUID, old.UUID)
+	if len(found) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s may have wrong rows in %s, because %s. Keep the data of %s until `%s` finds them equal",
+		source.Name, found[0].Names(), found[0].Why(), old.Name, health.CompareCommand(old.Name))
 }
 
 // mayWrite reports whether a server is the source, or an end of a switch that is not decided.
@@ -140,17 +153,14 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare fu
 	if err := allowed(seen); err != nil {
 		return err
 	}
-	to, err := m.fleet.Successor(ctx, s)
+	want, err := m.fleet.Successor(ctx, s)
 	if err == nil {
 		err = prepare()
 	}
 	if err != nil {
 		return err
 	}
-	want := roster.Switch{To: to, Seconds: handoverSeconds}
-	if next, err := m.fleet.Store.Server(to); err == nil && len(m.fleet.Differing(next)) > 0 {
-		want.Despite = []string{health.RowsDiffer} // otherwise, a failover would promote it after an outage
-	}
+	want.Seconds = handoverSeconds
 	err = acrossElection(ctx, func(ctx context.Context) error {
 		_, err := m.fleet.Store.While(allowed).Begin(ctx, want, time.Now())
 		return err
@@ -161,7 +171,7 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare fu
 	switch sw := m.fleet.Now().Last(); {
 	case sw == nil || sw.Error == "":
 		return nil
-	case sw.Step == roster.StepFailed && sw.To == to:
+	case sw.Step == roster.StepFailed && sw.To == want.To:
 		return switchError{errors.New(sw.Error)}
 	default:
 		return errors.New(sw.Error)

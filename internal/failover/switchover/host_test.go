@@ -22,6 +22,7 @@ type stubHost struct {
 	stalled            atomic.Int64  // kingbus_failover_stalled
 	rejoin             func() string // may be nil
 	innoDB             *atomic.Bool  // kingbus_source_syncs; may be nil
+	afterCrash         *atomic.Bool  // kingbus_failover_accept_loss; may be nil
 	source             func() string
 	link               func() fleet.Link
 	usable             func() bool
@@ -60,6 +61,7 @@ func (h *stubHost) Source() string   { return h.source() }
 func (h *stubHost) Link() fleet.Link { return h.link() }
 func (h *stubHost) Variables() variable.Values {
 	v := variable.Values{Failover: h.failover, FailoverStalled: time.Duration(h.stalled.Load())}
+	v.FailoverAfterCrash = h.afterCrash != nil && h.afterCrash.Load()
 	if h.rejoin != nil {
 		v.Rejoin = h.rejoin()
 	}

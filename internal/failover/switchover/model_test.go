@@ -134,6 +134,10 @@ type world struct {
 	held      bool
 	twoVoters atomic.Bool
 	innoDB    atomic.Bool // kingbus_source_syncs
+	// afterCrash is that value of kingbus_failover_accept_loss.
+	afterCrash atomic.Bool
+	// linkVariables are assignments that the stream shows as variables of the source.
+	linkVariables string
 	// archived has the errant transactions in the archive. noArchive makes it fail, and tested gives it a backup.
 	archived          gtid.Set
 	copiedOut         gtid.Set // the last ones that a server has handed out
@@ -281,6 +285,7 @@ func newWorld(t *testing.T, seed uint64, maria bool) *world {
 		maria:    maria,
 		semiSync: true,
 	}
+	w.afterCrash.Store(w.seed%2 == 0)
 	values := map[string]json.RawMessage{followKey: followed{Server: "db1"}.value()}
 	for i := range 3 {
 		name := fmt.Sprintf("db%d", i+1)

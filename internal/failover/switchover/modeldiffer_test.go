@@ -8,20 +8,22 @@ import (
 
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/need"
 )
 
-// TestModelDiffer has replicas at which a comparison has found different rows.
+// TestModelDiffer has replicas whose rows are known to differ, or are suspect.
 func TestModelDiffer(t *testing.T) {
 	need.NoRace(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.locked(func() { w.machines[0].quiet = true })
 		w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 		w.playRejoins(ctx, variable.RejoinRebuild, []func(context.Context, *machine){
-			w.differingIsAvoided, w.differingTakesOver, w.handoverAvoidsDiffering, w.differingIsRebuilt,
+			w.differingIsAvoided, w.differingWaits, w.differingNeedsWord, w.handoverAvoidsDiffering, w.suspectTakesOver,
+			w.suspectHandover, w.differingIsRebuilt,
 		})
 	})
 }
@@ -54,7 +56,7 @@ func (w *world) differingIsAvoided(ctx context.Context, old *machine) {
 	w.refused(ctx, roster.Switch{To: others[0].Name, Seconds: 10}, "finding accept rows_differ")
 	w.locked(func() { clear(w.leader.runner.failed) }) // a failed switch counts for more
 	loss := w.leaderVerdict().Loss
-	w.expect(loss.Code == verdict.LossNothing && loss.Names(verdict.ExceptRowsDiffer, true), "%+v", loss)
+	w.expect(loss.Code == verdict.LossNothing, "%+v", loss)
 	w.returnWith(old, past{refusal: errCascade})
 	w.expect(w.followed() == others[1], "%s is the source", w.followed().Name)
 	w.left(ctx, old, "may have the only right")
@@ -62,17 +64,29 @@ func (w *world) differingIsAvoided(ctx context.Context, old *machine) {
 	w.rebuiltOnce(old)
 }
 
-// differingTakesOver: without a better server, the failover happens. Neither before nor after it is nothing lost.
-func (w *world) differingTakesOver(ctx context.Context, old *machine) {
+// differingWaits: without a better server, the failover waits for an acceptance. The verdict says so beforehand.
+func (w *world) differingWaits(ctx context.Context, old *machine) {
 	w.differ(ctx, old, w.replicas(old, func(*machine) {})...)
-	w.expect(w.leaderVerdict().Loss.Code == verdict.LossPossible, "before: %+v", w.leaderVerdict().Loss)
-	w.returnWith(old, past{refusal: errCascade})
+	v := w.leaderVerdict()
+	w.expect(v.Loss.Code == verdict.LossPossible && v.Failover.Code == verdict.FailoverBlocked, "before: %+v", v)
+	w.crashIdle(old)
+	time.Sleep(4 * decideTime)
+	w.expectSource(old, "although both replicas differ")
+	w.acceptDifferences(ctx)
+	w.replaced(old, "after an acceptance")
+	w.locked(old.start)
+	w.rejoined(old)
+}
+
+// differingNeedsWord: --despite ends that wait, too. The finding stays, so the status does not say "nothing is lost".
+func (w *world) differingNeedsWord(ctx context.Context, old *machine) {
+	w.differ(ctx, old, w.replicas(old, func(*machine) {})...)
+	w.waitsForOperator(ctx, old, health.RowsDiffer)
 	sw := w.leading().parts().Store.Now().Last()
 	w.expect(strings.Contains(sw.Error, "its rows differ from those of "+old.Name), "%+v", sw)
-	w.left(ctx, old, "may have the only right")
+	time.Sleep(lookTime)
 	w.expect(w.leaderVerdict().Loss.Code == verdict.LossPossible, "after: %+v", w.leaderVerdict().Loss)
 	w.acceptDifferences(ctx)
-	w.rebuiltOnce(old)
 }
 
 func (w *world) handoverAvoidsDiffering(ctx context.Context, source *machine) {
@@ -85,9 +99,61 @@ func (w *world) handoverAvoidsDiffering(ctx context.Context, source *machine) {
 
 	w.differ(ctx, others[1], source)
 	done = w.handOver(ctx, others[1])
-	w.expect(done.To != "" && strings.Contains(done.Reason, "its rows differ"), "%+v", done)
+	w.expect(done.To == "" && strings.Contains(done.Reason, "its rows differ"), "%+v", done)
 	w.locked(others[1].restart)
+	time.Sleep(2 * decideTime)
+	w.expectSource(others[1], "although both replicas differ")
 	w.acceptDifferences(ctx)
+}
+
+// suspect gives servers one doubt about a table, and returns a function that ends all doubts.
+func (w *world) suspect(ctx context.Context, origin string, servers ...*machine) (end func()) {
+	x := distrust.Record{Reason: distrust.Restored, Origin: origin, Scope: distrust.Scope{Tables: []string{"d.t"}}}
+	for _, m := range servers {
+		err := w.leading().parts().Store.Suspect(ctx, m.Server, x)
+		w.expect(err == nil, "suspect: %v", err)
+	}
+	time.Sleep(lookTime)
+	return func() {
+		err := w.leading().parts().Store.ChangeWrong(ctx,
+			func(_ *roster.Roster, t distrust.Table, now time.Time) distrust.Table {
+				return t.End(func(r distrust.Record) bool { return r.Reason == x.Reason }, now)
+			})
+		w.expect(err == nil, "end: %v", err)
+	}
+}
+
+// suspectTakesOver: the failover goes on, promises nothing, and keeps the data of the old source.
+func (w *world) suspectTakesOver(ctx context.Context, old *machine) {
+	others := w.replicas(old, func(*machine) {})
+	w.suspect(ctx, "first", others[0])
+	w.refused(ctx, roster.Switch{To: others[0].Name, Seconds: 10}, "--despite suspect_tables`")
+	loss := w.leaderVerdict().Loss
+	w.expect(loss.Code == verdict.LossNothing && loss.Names(verdict.ExceptSuspect, true), "a spare: %+v", loss)
+	end := w.suspect(ctx, "second", others[1])
+	v := w.leaderVerdict()
+	w.expect(v.Loss.Code == verdict.LossUnknown && v.Failover.Code == verdict.FailoverReady, "before: %+v", v)
+	w.returnWith(old, past{})
+	sw := w.leading().parts().Store.Now().Last()
+	w.expect(strings.Contains(sw.Error, "may have wrong rows in d.t"), "%+v", sw)
+	w.left(ctx, old, "may have the only right rows of d.t")
+	w.expect(w.leaderVerdict().Loss.Code == verdict.LossUnknown, "after: %+v", w.leaderVerdict().Loss)
+	end()
+	w.rejoined(old)
+}
+
+// suspectHandover: a doubt that all servers share blocks nothing, and another one only an operator's switchover.
+func (w *world) suspectHandover(ctx context.Context, source *machine) {
+	others := w.replicas(source, func(m *machine) { m.quiet, source.quiet = true, true })
+	w.suspect(ctx, "shared", w.machines[:]...)
+	w.expect(w.leaderVerdict().Loss.Code == verdict.LossNothing, "shared: %+v", w.leaderVerdict().Loss)
+	sw := w.finish(ctx, roster.Switch{To: others[0].Name, Seconds: 10})
+	w.expect(sw.Step == roster.StepDone && sw.Error == "", "with a shared doubt: %+v", sw)
+	end := w.suspect(ctx, "replicas", source, others[1])
+	done := w.handOver(ctx, others[0])
+	w.expect(done.To != "" && strings.Contains(done.Reason, "may have wrong rows in d.t"), "%+v", done)
+	w.locked(others[0].restart)
+	end()
 }
 
 // differingIsRebuilt: the server with the finding has become the source. Only its own copy ends the difference, and

@@ -237,6 +237,7 @@ func (o *outage) end() {
 		s.semiSync, s.slowUntil = true, time.Now().Add(decideTime+time.Second)
 	})
 	o.blocked("before kingbus has the commits")
+	w.afterCrash.Store(false) // otherwise, a timeout is intended
 	w.locked(func() { s.timesOut, s.slowUntil = true, time.Now().Add(fleet.SlowTime) })
 	time.Sleep(fleet.SlowTime)
 	o.blocked("with a timeout")

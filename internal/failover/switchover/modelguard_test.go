@@ -116,7 +116,8 @@ func (w *world) restartOfAll(ctx context.Context, source *machine) {
 	w.replaced(source, "after a restart of all nodes")
 }
 
-// cutWithTimeout: a source with a timeout stays while it is cut off. It is replaced after a crash.
+// cutWithTimeout: a source with a timeout stays while it is cut off. After a crash, it is replaced
+// only with after-crash.
 func (w *world) cutWithTimeout(ctx context.Context, source *machine) {
 	w.locked(func() { source.timesOut, source.rejects = true, w.rng.IntN(2) == 0 })
 	time.Sleep(2 * monitorEvery) // the leader stores the guarantee
@@ -125,7 +126,11 @@ func (w *world) cutWithTimeout(ctx context.Context, source *machine) {
 	w.repair(ctx)
 	w.cutOff(source, 0)
 	time.Sleep(2 * ackTimeout)
+	w.afterCrash.Store(false)
 	w.locked(source.crash)
+	time.Sleep(2 * decideTime)
+	w.expectSource(source, "although no setting accepts a loss")
+	w.afterCrash.Store(true)
 	w.replaced(source, "after the crash of a source with a timeout")
 	w.locked(func() { source.timesOut = false })
 }
@@ -133,6 +138,7 @@ func (w *world) cutWithTimeout(ctx context.Context, source *machine) {
 // oldCrash: a node sees the crash of a source with a timeout, and misses its start. The source stays
 // when it is cut off a moment later.
 func (w *world) oldCrash(_ context.Context, source *machine) {
+	w.afterCrash.Store(true)
 	var absent *member
 	w.locked(func() {
 		absent = w.members[(slices.Index(w.members, w.leader)+1)%len(w.members)]
@@ -151,6 +157,7 @@ func (w *world) oldCrash(_ context.Context, source *machine) {
 
 // lateCrash is oldCrash with a frozen node, which notices the crash only when the source is cut off.
 func (w *world) lateCrash(_ context.Context, source *machine) {
+	w.afterCrash.Store(true)
 	var absent *member
 	w.locked(func() {
 		absent = w.members[(slices.Index(w.members, w.leader)+1)%len(w.members)]

@@ -21,13 +21,17 @@ type alone struct {
 
 // replaces checks what the promotion of m does to the commits that the old source has confirmed
 // without kingbus. Only an operator's failover may lose any of them. An automatic failover may lose
-// commits that have timed out, unless the verdict said that nothing is lost. It must not leave a
-// second server that confirms writes.
+// commits that have timed out, but only with after-crash, and not if the verdict said that nothing is lost. It must
+// not leave a second server that confirms writes.
 func (w *world) replaces(m *machine, sw *roster.Switch) {
 	from := w.machine(sw.From)
 	had := from.alone
 	from.alone, m.alone = alone{}, alone{}
 	lost := func(set gtid.Set) bool { return !m.executed.ContainsSet(set) }
+	known, stored := w.records.Source.Guarantee(from.UUID)
+	if !stored {
+		known = roster.Guarantee{}
+	}
 	switch {
 	case !sw.Failover && (lost(had.timedOut) || lost(had.stopped) || lost(had.excepted)):
 		w.failed("a planned switchover loses some of the confirmed transactions %+v: %+v", had, sw)
@@ -38,6 +42,8 @@ func (w *world) replaces(m *machine, sw *roster.Switch) {
 		w.failed("%s is promoted without %s, which a shutdown has confirmed: %+v", m.Name, had.stopped, sw)
 	case lost(had.timedOut) && w.said == verdict.LossNothing:
 		w.failed("%s is promoted without %s, and the verdict said that nothing is lost: %+v", m.Name, had.timedOut, sw)
+	case lost(had.timedOut) && len(known.Bypasses) > 0 && !w.afterCrash.Load() && !w.held:
+		w.failed("%s is promoted without %s, and no setting accepts that: %+v", m.Name, had.timedOut, sw)
 	case lost(had.excepted):
 		w.excepted++
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"kingbus/internal/base/formats"
@@ -246,7 +247,7 @@ func (m *member) newRunner() *Runner {
 			return m.address()
 		},
 		attach: m.attach, nodes: m.nodes, link: m.link, hook: m.hook, here: mysqlctl.Node{Host: m.name, Port: 3306},
-		failover: variable.FailoverAuto, rejoin: m.w.rejoinMode, innoDB: &m.w.innoDB,
+		failover: variable.FailoverAuto, rejoin: m.w.rejoinMode, innoDB: &m.w.innoDB, afterCrash: &m.w.afterCrash,
 		approach: func(s mysqlctl.Server) {
 			m.w.locked(func() {
 				to := m.w.machine(s.Name)
@@ -381,6 +382,10 @@ func (m *member) Status() stream.Status {
 			UUID: m.source.UUID, Host: m.source.Host, Port: m.source.Port, Version: version,
 			Variables: map[string]string{"rpl_semi_sync_" + name + "_enabled": enabled},
 		},
+	}
+	for assignment := range strings.FieldsSeq(m.w.linkVariables) {
+		name, value, _ := strings.Cut(assignment, "=")
+		st.Source.Variables[name] = value
 	}
 	st.Node.Format, st.Rewinds = formats.Newest, history.Rewinds(m.settings.Values[history.RewoundKey])
 	st.SourceEnd.File, st.Node.Voter = fileName(m.file), true

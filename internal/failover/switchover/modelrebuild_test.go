@@ -222,7 +222,7 @@ func (w *world) onlyTwoServers(ctx context.Context, old *machine) {
 	m := w.leading().parts()
 	w.expect(m.Put(ctx, roster.UnverifiedPrefix+source, meta.Encode("why")) == nil, "the donor has no doubt")
 	w.locked(func() { w.tested = true })
-	w.left(ctx, old, "there are warnings")
+	w.left(ctx, old, "which are suspect at "+source)
 	w.expect(m.Put(ctx, roster.UnverifiedPrefix+source, nil) == nil, "the donor keeps its doubt")
 	w.rebuiltOnce(old)
 	w.locked(func() { w.tested = false })

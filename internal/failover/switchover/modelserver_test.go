@@ -378,6 +378,8 @@ func (m *machine) change(sql string, clock time.Time) error {
 		m.semiSync = false
 		m.finish() // as if the commit was acknowledged
 		m.switched++
+	case zoneRE.MatchString(sql):
+		return m.setZone(sql)
 	case killRE.MatchString(sql):
 		return m.kill(sql)
 	default:

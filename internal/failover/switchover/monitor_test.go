@@ -52,6 +52,8 @@ type watched struct {
 	stop     func()
 	dir      string
 	reports  *meta.Reports
+	// afterCrash is that value of kingbus_failover_accept_loss.
+	afterCrash atomic.Bool
 }
 
 func newWatched(t *testing.T) *watched {
@@ -59,7 +61,7 @@ func newWatched(t *testing.T) *watched {
 	w.one.semiSync = true
 	c, r := newCluster(t, w.one, w.two)
 	w.r, w.dir, c.status.Node.Format = r, t.TempDir(), formats.Newest
-	hostOf(w.r).failover = variable.FailoverAuto
+	hostOf(w.r).failover, hostOf(w.r).afterCrash = variable.FailoverAuto, &w.afterCrash
 	hostOf(w.r).link = func() fleet.Link { return *w.link.Load() }
 	w.connect()
 	w.start(t)
@@ -192,12 +194,13 @@ func testShutdownRead(t *testing.T) {
 	w.wants(t, "")
 }
 
-// TestCrashExpires: a crash allows the failover of a source without semi-sync. It says nothing about the
-// next loss of that source.
+// TestCrashExpires: with after-crash, a crash allows the failover of a source without semi-sync. It says
+// nothing about the next loss of that source.
 func TestCrashExpires(t *testing.T) { bubble.Test(t, testCrashExpires) }
 
 func testCrashExpires(t *testing.T) {
 	w := newWatched(t)
+	w.afterCrash.Store(true)
 	unsafe := func() *fleet.Link {
 		return &fleet.Link{
 			Since:     time.Now(),
@@ -252,6 +255,8 @@ func testSemiSyncOffWithoutLink(t *testing.T) {
 	w.one.mu.Unlock()
 	w.wants(t, "was turned off")
 	w.end <- verdict.EndCrash
+	w.wants(t, "`kingbus source failover --despite loss`")
+	w.afterCrash.Store(true)
 	w.wants(t, "")
 	if loss := w.Verdict().Loss; loss.Code != verdict.LossPossible {
 		t.Errorf("the loss is %+v", loss)

@@ -52,8 +52,9 @@ type Runner struct {
 	skipBacklog uint64
 	// failed has the time of the last switch to each server that this node could not complete.
 	failed map[string]time.Time
-	// upgrades has the ID of the last failover that this node has checked, and its warning about versions, or nil.
-	upgrades struct {
+	// remarks has the ID of the last failover that this node has checked, and what an operator must know about its
+	// new server, or nil.
+	remarks struct {
 		id      uint64
 		warning error
 	}

@@ -290,11 +290,14 @@ func (r *Runner) attachOld(ctx context.Context, sw *roster.Switch, old, source m
 	if crash := r.fleet.Now().Relaxed(source.UUID).Crash; crash.ID != "" {
 		others = fmt.Errorf("%s: %s: see `kingbus check`", source.Name, crash.Finding(source.Name, source.Maria()).Text)
 	}
-	if found := r.fleet.Differing(source); len(found) > 0 {
+	if remark := suspectRemark(r.fleet.Now(), source, old); remark != "" && sw.Failover {
+		others = errors.Join(others, errors.New(remark))
+	}
+	if found := r.fleet.Differing(source); len(found) > 0 && (sw.Failover || !sw.Overrules(health.RowsDiffer)) {
 		others = errors.Join(others, fmt.Errorf("%s: %s: see `kingbus check`", source.Name, found[0].Text()))
 	}
-	if r.upgrades.id == sw.ID {
-		others = errors.Join(others, r.upgrades.warning)
+	if r.remarks.id == sw.ID {
+		others = errors.Join(others, r.remarks.warning)
 	}
 	others = errors.Join(others, r.enableEvents(ctx, sw, source))
 	sw.AwaitsCopy = needsCopy && others == nil

@@ -18,12 +18,12 @@ func semiSyncAgain(maria bool) string {
 func emergencyNext(f Facts) string {
 	switch {
 	case !f.Linked:
-		return "start the source, which loses nothing. `kingbus source failover` replaces it without the commits " +
+		return "start the source, which loses nothing. " + f.failover() + " replaces it without the commits " +
 			"that kingbus lacks"
-	case strict(f) || f.AcceptLoss:
+	case strict(f) || f.AcceptLoss || f.AcceptCrash && f.Guarantee != nil && f.Guarantee.SemiSync:
 		return "wait until kingbus has these commits"
 	case f.Guarantee != nil && f.Guarantee.SemiSync && len(f.Guarantee.Risks) > 0:
-		return f.Guarantee.Risks[0] + ": " + bypassNext
+		return f.Guarantee.Risks[0] + ": " + bypassNext(f)
 	}
 	return "run `" + semiSyncAgain(f.MariaDB) + "` on the source"
 }

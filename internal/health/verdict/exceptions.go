@@ -38,10 +38,8 @@ const (
 	ExceptImported ExceptionID = "imported_rows"
 	// ExceptAccepted: an operator has accepted a finding that can lose commits.
 	ExceptAccepted ExceptionID = "accepted_finding"
-	// ExceptUnverifiedCopy: the server that would take over may be an incomplete copy.
-	ExceptUnverifiedCopy ExceptionID = "unverified_copy"
-	// ExceptRowsDiffer: a failover takes a server with different rows if the better one fails, too.
-	ExceptRowsDiffer ExceptionID = "rows_differ"
+	// ExceptSuspect: a failover takes a server with suspect tables if the better one fails, too.
+	ExceptSuspect ExceptionID = "suspect_tables"
 )
 
 // Exceptions is a list of exceptions.
@@ -113,11 +111,7 @@ func exceptionsOf(f Facts) (list Exceptions) {
 	add(accepted != "", ExceptAccepted, all, accepted)
 	add(len(f.Relaxed) > 0, ExceptAccepted, all, "except as accepted with "+health.RelaxedFailover+": rows that "+
 		strings.Join(f.Relaxed, " or ")+" loses in a crash")
-	add(len(f.DifferingSpares) > 0, ExceptRowsDiffer, all, "except if a failover has to promote "+
-		strings.Join(f.DifferingSpares, " or ")+", whose rows have differed in a comparison")
-	for _, found := range f.Findings {
-		add(found.ID == health.UnverifiedCopy && found.Server == f.Candidate, ExceptUnverifiedCopy, all,
-			"except rows that the unverified rebuild of "+found.Server+" may have left out")
-	}
+	add(len(f.SuspectSpares) > 0, ExceptSuspect, all, "except if a failover has to promote "+
+		strings.Join(f.SuspectSpares, " or ")+", which may have wrong rows")
 	return list
 }

@@ -21,6 +21,8 @@ type Failover struct {
 	PauseSeconds float64 `json:"pause_seconds,omitempty"`
 	// Waiting is set in the summary while a failover has begun, and has not succeeded yet.
 	Waiting *Waiting `json:"waiting,omitempty"`
+	// DespiteLoss is set in the summary if an operator's failover is refused unless it overrules the code "loss".
+	DespiteLoss bool `json:"despite_loss,omitempty"`
 	// Estimate is set in the summary if the source is a managed server, unless another tool replaces it.
 	Estimate *Estimate `json:"estimate,omitempty"`
 }
@@ -61,21 +63,20 @@ func blocked(why, next string) Failover {
 	return Failover{Code: FailoverBlocked, Text: "NOT AUTOMATIC: " + why, Next: next, Obstacle: why}
 }
 
-const bypassNext = "change that at the source, or accept the loss with " +
-	"`kingbus config set failover-accept-loss=true`"
-
-// startSource is the next step if only the source may have some confirmed commits.
-const startSource = "start the source, which loses nothing. `kingbus source failover` replaces it " +
-	"without these commits, and `kingbus server rejoin NAME` saves them later"
+// startSource returns the next step if only the source may have some confirmed commits.
+func startSource(f Facts) string {
+	return "start the source, which loses nothing. " + f.failover() + " replaces it without these commits, and " +
+		"`kingbus server rejoin NAME` saves them later"
+}
 
 // noneReady follows the advice to fail over.
 const noneReady = ". No server is ready for that yet: `kingbus server list` shows what each one lacks"
 
 // byHand returns the next step once the source is lost.
 func byHand(f Facts) string {
-	next := "start the source, or make sure that it stays down and run `kingbus source failover`"
+	next := "start the source, or make sure that it stays down and run " + f.failover()
 	if f.Short {
-		next = "run `kingbus source failover --force`"
+		next = "run " + f.forced()
 	}
 	if f.NoCandidate != "" {
 		next += noneReady
@@ -111,7 +112,7 @@ func failoverOf(f Facts) Failover {
 	}
 	text := "automatic, to " + cmp.Or(f.Candidate, "the managed server with the most transactions") + f.DelayText()
 	if bypass := bypassOf(f); bypass != "" && f.Linked {
-		return Failover{Code: FailoverAfterCrash, To: f.Candidate, Text: text, Next: bypassNext}.
+		return Failover{Code: FailoverAfterCrash, To: f.Candidate, Text: text, Next: bypassNext(f)}.
 			but("ONLY AFTER A CRASH of the source's process: " + bypass)
 	}
 	return Failover{Code: FailoverReady, To: f.Candidate, Text: text}
@@ -161,18 +162,24 @@ func obstacle(f Facts) (why, next string) {
 	case f.Ending == EndShutdown && !f.AcceptLoss && f.Linked:
 		return unsettledShutdown, "wait until kingbus has read it"
 	case f.Ending == EndShutdown && !f.AcceptLoss:
-		return unreadShutdown, startSource
+		return unreadShutdown, startSource(f)
 	case f.Answers && !f.Linked && !f.Short:
 		return "the source answers, but kingbus cannot follow it",
 			"`kingbus source show` says why, and what to do"
 	case f.Unwatched && !f.AcceptLoss && f.Linked:
 		return unwatched, "wait until kingbus has caught up. If this lasts, run `kingbus server list`"
 	case f.Unwatched && !f.AcceptLoss:
-		return unwatched, startSource
+		return unwatched, startSource(f)
+	case bypass != "" && f.Linked && f.Guarantee == nil && !f.replacesAfterCrash():
+		return bypass, "check again in some seconds"
 	case bypass != "" && f.Linked && !f.Witnessed:
-		return bypass + ". No node has a direct connection that would show a crash", bypassNext
+		return bypass + ". No node has a direct connection that would show a crash", "change that at the source"
+	case bypass != "" && f.Linked && !f.replacesAfterCrash():
+		return bypass, bypassNext(f)
 	case bypass != "" && !f.Linked && f.Ending != EndCrash:
 		return "no node has seen a crash, and " + bypass, byHand(f)
+	case bypass != "" && !f.Linked && !f.replacesAfterCrash():
+		return "the source may have confirmed commits that kingbus lacks, because " + bypass, startSource(f)
 	case f.Awaited != "":
 		return awaitsReturn(f)
 	case f.Pause > 0 && f.Linked:

@@ -43,7 +43,7 @@ func stallObstacle(f Facts) string {
 // stalledNext returns the next step for a source with Facts.Stalled.
 func stalledNext(f Facts) string {
 	next := "check the disk of the source and its max_connections, and free space there. " +
-		"Or replace the source with `kingbus source failover --force`"
+		"Or replace the source with " + f.forced()
 	if f.Candidate == "" && f.NoCandidate != "" && !f.Follow {
 		next += noneReady
 	}

@@ -79,6 +79,7 @@ func Summarize(f Facts, s Situation) Summary {
 		LastFailover: LastFailover{Text: "none is recorded"},
 	}
 	out.Failover.Estimate = estimateOf(f, out.Failover)
+	out.Failover.DespiteLoss = f.Managed && f.UnacceptedLoss() != ""
 	switch last := s.Failover; {
 	case s.Old:
 		out.LastFailover.Text = tooOld
@@ -174,7 +175,7 @@ func unacknowledged(f Facts, cause, next string) Writes {
 // speaks against it.
 func failoverCommand(v Failover, f Facts) string {
 	if v.Code != FailoverManual && v.Code != FailoverBlocked || !f.Managed || f.NoCandidate != "" ||
-		f.Ending == EndShutdown || f.Unwatched || f.Emergency || f.runsAgain() {
+		f.Ending == EndShutdown || f.Unwatched || f.Emergency || f.runsAgain() || f.UnacceptedLoss() != "" {
 		return ""
 	}
 	return "kingbus source failover"

@@ -106,7 +106,9 @@ func TestSummarizeSource(t *testing.T) {
 			func(f *Facts) { crashed(f); f.Candidate = "" }, Situation{}, "blocked nothing unknown", "checks which",
 		},
 		"no server checked, a bypass": {
-			func(f *Facts) { f.Candidate, f.Witnessed, f.Guarantee.Bypasses = "", true, []string{"timeout"} },
+			func(f *Facts) {
+				f.Candidate, f.Witnessed, f.AcceptCrash, f.Guarantee.Bypasses = "", true, true, []string{"timeout"}
+			},
 			Situation{}, "free nothing unknown", "",
 		},
 	})

@@ -41,7 +41,7 @@ func syncsOf(f Facts) *Syncs {
 
 // SyncsObstacle returns why a failover would not replace a crashed source by itself and without a loss, or "".
 func SyncsObstacle(f Facts) string {
-	f.AcceptLoss = false
+	f.AcceptLoss, f.AcceptCrash = false, false
 	if why, _ := obstacle(f); why != "" {
 		return "a failover is not assured: " + why
 	}

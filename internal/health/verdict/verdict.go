@@ -15,8 +15,13 @@ import (
 // Facts are what a node knows about the source.
 type Facts struct {
 	// Auto and Follow are set for these values of kingbus_failover. AcceptLoss is
-	// kingbus_failover_accept_loss.
-	Auto, Follow, AcceptLoss bool
+	// kingbus_failover_accept_loss = ON, and AcceptCrash its value after-crash.
+	Auto, Follow, AcceptLoss, AcceptCrash bool
+	// OlderFormat means that the data format of the cluster does not have that value yet.
+	OlderFormat bool
+	// PromotedStrict means that kingbus has promoted the source with strict semi-sync. It counts only until the
+	// Guarantee is known.
+	PromotedStrict bool
 	// UncheckedPort means that an older node may forward applications, and does not report whether it checks
 	// responses. Ports are the nodes that report that they do not. No failover depends on either.
 	UncheckedPort bool
@@ -97,9 +102,10 @@ type Facts struct {
 	// CrashedRelaxed has the servers with that finding among the source and those that a failover may promote.
 	// Relaxed has the other replicas that it may promote even after such a crash.
 	CrashedRelaxed, Relaxed []string
-	// Differing has the source and the candidate if they have health.RowsDiffer. DifferingSpares has the other
-	// servers with that finding that a failover may promote.
-	Differing, DifferingSpares []string
+	// Differing has the source and the candidate if they are known to differ from another server. Suspect has them if
+	// they have suspect tables that another server does not share. SuspectSpares has the other such replicas that a
+	// failover may promote.
+	Differing, Suspect, SuspectSpares []string
 	// WantsSkipping means that kingbus_source_syncs is innodb. SkipsBinlogSync means that the source has the record of
 	// that state. NoSkipping is why the leader does not allow it, or "".
 	WantsSkipping, SkipsBinlogSync bool
@@ -266,8 +272,8 @@ func MayLackRows(servers ...string) string {
 func lossOf(f Facts) Loss {
 	possible := func(reasons ...string) Loss {
 		if len(f.Differing) > 0 {
-			reasons = append([]string{"a comparison has found different rows at " + strings.Join(f.Differing, " and ") +
-				": see " + health.RowsDiffer + " in `kingbus check`"}, reasons...)
+			reasons = append([]string{"kingbus has found different rows or objects at " + list(f.Differing) +
+				": see " + health.RowsDiffer + " and " + health.MissingTables + " in `kingbus check`"}, reasons...)
 		}
 		if len(f.CrashedRelaxed) > 0 { // no other reason may hide a loss that can have happened already
 			reasons = append([]string{MayLackRows(f.CrashedRelaxed...)}, reasons...)
@@ -306,6 +312,12 @@ func lossOf(f Facts) Loss {
 	case f.Unwatched:
 		f.Witnessed, f.Ending = false, EndUnknown
 		return Loss{Code: LossUnknown, Text: "not known: " + unwatched, Exceptions: exceptionsOf(f)}
+	case len(f.Suspect) > 0:
+		return Loss{
+			Code: LossUnknown, Exceptions: exceptionsOf(f),
+			Text: "not known: some tables of " + list(f.Suspect) + " may have wrong rows, until a comparison shows " +
+				"that they do not: see `kingbus check`",
+		}
 	case !f.Linked && f.Ending == EndUnknown:
 		unless := "it was stopped normally since, or its semi-sync was turned off"
 		if f.MariaDB {
@@ -316,12 +328,12 @@ func lossOf(f Facts) Loss {
 			Text: "not known: there is no connection to the source. Nothing is lost, unless " + unless,
 		}
 	}
-	list := exceptionsOf(f)
+	except := exceptionsOf(f)
 	if doubt := portDoubt(f); doubt != "" {
-		return Loss{Code: LossUnknown, Text: "not known: " + doubt, Exceptions: list}
+		return Loss{Code: LossUnknown, Text: "not known: " + doubt, Exceptions: except}
 	}
 	return Loss{
 		Code: LossNothing, Text: "nothing is lost: kingbus has every commit that the source has confirmed",
-		Except: list.String(), Exceptions: list,
+		Except: except.String(), Exceptions: except,
 	}
 }

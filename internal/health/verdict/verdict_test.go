@@ -25,6 +25,8 @@ func TestOf(t *testing.T) {
 		return func(f *Facts) { f.Linked, f.Witnessed, f.Ending = false, false, how }
 	}
 	accept := func(f *Facts) { f.AcceptLoss = true }
+	afterCrash := func(f *Facts) { f.AcceptCrash = true }
+	held := func(f *Facts) { f.OlderFormat = true }
 	answers := func(f *Facts) { f.AnswersAt = "db1:3306" }
 	unseen := func(f *Facts) { f.Guarantee = nil }
 	promoting := func(f *Facts) { f.Switching, f.Promoting = true, true }
@@ -36,42 +38,52 @@ func TestOf(t *testing.T) {
 		changes
 		want string // the codes of writes, loss and failover
 	}{
-		"all is well":          {nil, "free nothing ready"},
-		"no direct session":    {changes{func(f *Facts) { f.Witnessed = false }}, "free nothing ready"},
-		"failover is off":      {changes{func(f *Facts) { f.Auto = false }}, "free nothing manual"},
-		"another tool":         {changes{func(f *Facts) { f.Auto, f.Follow = false, true }}, "free nothing follow"},
-		"not managed":          {changes{func(f *Facts) { f.Managed = false }}, "free nothing blocked"},
-		"starts writable":      {changes{func(f *Facts) { f.Unguarded = "why" }}, "free nothing blocked"},
-		"paused":               {changes{func(f *Facts) { f.Pause = 1 }, accept}, "free nothing blocked"},
-		"within the hour":      {changes{func(f *Facts) { f.Replaced = true }, accept}, "free nothing blocked"},
-		"no candidate":         {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
-		"stopped":              {changes{lost(EndUnknown), stopped}, "blocked unknown blocked"},
-		"promoting":            {changes{lost(EndUnknown), stopped, timeout, promoting}, "blocked possible switching"},
-		"starved":              {changes{func(f *Facts) { f.Guarantee.Starved = true }}, "blocked nothing ready"},
-		"an import":            {changes{func(f *Facts) { f.Unimported = "db2" }}, "free possible ready"},
-		"in a switch":          {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
-		"stalled":              {changes{func(f *Facts) { f.Stalled = true }, accept}, "blocked nothing blocked"},
-		"a dead proxy":         {changes{lost(EndUnknown), answers, accept}, "blocked unknown blocked"},
-		"the proxy is back":    {changes{answers}, "free nothing ready"},
-		"silent":               {changes{lost(EndUnknown)}, "blocked unknown ready"},
-		"crash":                {changes{lost(EndCrash)}, "blocked nothing ready"},
-		"shutdown, read":       {changes{lost(EndRead)}, "blocked nothing ready"},
-		"shutdown":             {changes{lost(EndShutdown)}, "blocked possible blocked"},
-		"shutdown, accepted":   {changes{lost(EndShutdown), accept}, "blocked possible ready"},
-		"shutdown with a link": {changes{func(f *Facts) { f.Ending = EndShutdown }}, "free possible blocked"},
-		"unwatched":            {changes{rebooted, lost(EndUnknown)}, "blocked unknown blocked"},
-		"unwatched, crash":     {changes{rebooted, lost(EndCrash)}, "blocked unknown blocked"},
-		"unwatched, a link":    {changes{rebooted}, "free unknown blocked"},
-		"unwatched, accepted":  {changes{rebooted, lost(EndUnknown), accept}, "blocked unknown ready"},
-		"sync_binlog, silent":  {changes{unsynced, lost(EndUnknown)}, "blocked possible ready"},
-		"timeout":              {changes{timeout}, "free possible after_crash"},
-		"timeout, a proxy":     {changes{timeout, func(f *Facts) { f.Witnessed = false }}, "free possible blocked"},
-		"timeout, silent":      {changes{timeout, lost(EndUnknown)}, "unknown possible blocked"},
-		"timeout, shutdown":    {changes{timeout, lost(EndRead)}, "blocked possible blocked"},
-		"timeout, crash":       {changes{timeout, lost(EndCrash)}, "blocked possible ready"},
-		"timeout, accepted":    {changes{timeout, lost(EndUnknown), accept}, "unknown possible ready"},
-		"never seen, silent":   {changes{unseen, lost(EndUnknown)}, "unknown unknown blocked"},
-		"never seen, crash":    {changes{unseen, lost(EndCrash)}, "blocked unknown ready"},
+		"all is well":           {nil, "free nothing ready"},
+		"no direct session":     {changes{func(f *Facts) { f.Witnessed = false }}, "free nothing ready"},
+		"failover is off":       {changes{func(f *Facts) { f.Auto = false }}, "free nothing manual"},
+		"another tool":          {changes{func(f *Facts) { f.Auto, f.Follow = false, true }}, "free nothing follow"},
+		"not managed":           {changes{func(f *Facts) { f.Managed = false }}, "free nothing blocked"},
+		"starts writable":       {changes{func(f *Facts) { f.Unguarded = "why" }}, "free nothing blocked"},
+		"paused":                {changes{func(f *Facts) { f.Pause = 1 }, accept}, "free nothing blocked"},
+		"within the hour":       {changes{func(f *Facts) { f.Replaced = true }, accept}, "free nothing blocked"},
+		"no candidate":          {changes{func(f *Facts) { f.NoCandidate = "why" }}, "free nothing blocked"},
+		"stopped":               {changes{lost(EndUnknown), stopped}, "blocked unknown blocked"},
+		"promoting":             {changes{lost(EndUnknown), stopped, timeout, promoting}, "blocked possible switching"},
+		"starved":               {changes{func(f *Facts) { f.Guarantee.Starved = true }}, "blocked nothing ready"},
+		"an import":             {changes{func(f *Facts) { f.Unimported = "db2" }}, "free possible ready"},
+		"in a switch":           {changes{func(f *Facts) { f.Switching = true }}, "blocked nothing ready"},
+		"stalled":               {changes{func(f *Facts) { f.Stalled = true }, accept}, "blocked nothing blocked"},
+		"a dead proxy":          {changes{lost(EndUnknown), answers, accept}, "blocked unknown blocked"},
+		"the proxy is back":     {changes{answers}, "free nothing ready"},
+		"silent":                {changes{lost(EndUnknown)}, "blocked unknown ready"},
+		"crash":                 {changes{lost(EndCrash)}, "blocked nothing ready"},
+		"shutdown, read":        {changes{lost(EndRead)}, "blocked nothing ready"},
+		"shutdown":              {changes{lost(EndShutdown)}, "blocked possible blocked"},
+		"shutdown, accepted":    {changes{lost(EndShutdown), accept}, "blocked possible ready"},
+		"shutdown with a link":  {changes{func(f *Facts) { f.Ending = EndShutdown }}, "free possible blocked"},
+		"unwatched":             {changes{rebooted, lost(EndUnknown)}, "blocked unknown blocked"},
+		"unwatched, crash":      {changes{rebooted, lost(EndCrash)}, "blocked unknown blocked"},
+		"unwatched, a link":     {changes{rebooted}, "free unknown blocked"},
+		"unwatched, accepted":   {changes{rebooted, lost(EndUnknown), accept}, "blocked unknown ready"},
+		"sync_binlog, silent":   {changes{unsynced, lost(EndUnknown)}, "blocked possible ready"},
+		"timeout":               {changes{timeout}, "free possible blocked"},
+		"after-crash":           {changes{timeout, afterCrash}, "free possible after_crash"},
+		"after-crash, crash":    {changes{timeout, afterCrash, lost(EndCrash)}, "blocked possible ready"},
+		"after-crash, silent":   {changes{timeout, afterCrash, lost(EndUnknown)}, "unknown possible blocked"},
+		"after-crash, shutdown": {changes{afterCrash, lost(EndShutdown)}, "blocked possible blocked"},
+		"held upgrade":          {changes{timeout, held}, "free possible after_crash"},
+		"held upgrade, crash":   {changes{timeout, held, lost(EndCrash)}, "blocked possible ready"},
+		"suspect":               {changes{func(f *Facts) { f.Suspect = []string{"r1"} }}, "free unknown ready"},
+		"timeout, a proxy":      {changes{timeout, func(f *Facts) { f.Witnessed = false }}, "free possible blocked"},
+		"timeout, silent":       {changes{timeout, lost(EndUnknown)}, "unknown possible blocked"},
+		"timeout, shutdown":     {changes{timeout, lost(EndRead)}, "blocked possible blocked"},
+		"timeout, crash":        {changes{timeout, lost(EndCrash)}, "blocked possible blocked"},
+		"timeout, accepted":     {changes{timeout, lost(EndUnknown), accept}, "unknown possible ready"},
+		"never seen, silent":    {changes{unseen, lost(EndUnknown)}, "unknown unknown blocked"},
+		"never seen, crash":     {changes{unseen, lost(EndCrash)}, "blocked unknown blocked"},
+		"just promoted, crash": {
+			changes{unseen, lost(EndCrash), func(f *Facts) { f.PromotedStrict = true }}, "blocked unknown ready",
+		},
 	} {
 		f := Facts{
 			Auto:      true,
@@ -121,19 +133,16 @@ func TestCannotFollow(t *testing.T) {
 	}
 }
 
-// TestExceptions: "nothing is lost" names an accepted finding, and a candidate whose copy is unverified.
+// TestExceptions: "nothing is lost" names an accepted finding, and a spare with suspect tables.
 func TestExceptions(t *testing.T) {
 	loss := Of(Facts{
-		Linked:    true,
-		Guarantee: &Guarantee{SemiSync: true},
-		Candidate: "r1",
-		Accepted:  health.Accepted{{ID: health.BinlogFilter, Text: "scratch"}},
-		Findings: []health.Finding{
-			{ID: health.UnverifiedCopy, Server: "r1"},
-			{ID: health.UnverifiedCopy, Server: "r2"},
-		},
+		Linked:        true,
+		Guarantee:     &Guarantee{SemiSync: true},
+		Candidate:     "r1",
+		Accepted:      health.Accepted{{ID: health.BinlogFilter, Text: "scratch"}},
+		SuspectSpares: []string{"r2"},
 	}).Loss
-	for text, want := range map[string]bool{"scratch": true, "r1": true, "r2": false} {
+	for text, want := range map[string]bool{"scratch": true, "r1": false, "r2": true} {
 		if loss.Code != LossNothing || strings.Contains(loss.Except, text) != want {
 			t.Errorf("%s: %+v", text, loss)
 		}

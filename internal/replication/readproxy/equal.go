@@ -3,7 +3,8 @@ package readproxy
 import (
 	"context"
 	"fmt"
-	"regexp"
+
+	"kingbus/internal/mysql/sysvar"
 )
 
 // Another server than the source may answer reads. Its values and definitions must look as at the
@@ -18,20 +19,8 @@ func Zone(source map[string]string) string {
 	return source["time_zone"]
 }
 
-// seasonRE matches what differs between the names of a time zone in summer and in winter.
-var seasonRE = regexp.MustCompile("[SD]T$")
-
-// sameZone compares the time zones of two machines. A server keeps the abbreviation from its start. So two
-// servers in one zone can have CET and CEST, or EST and EDT.
-func sameZone(a, b string) bool {
-	plain := func(name string) string {
-		if name == "BST" {
-			return "GMT"
-		}
-		return seasonRE.ReplaceAllString(name, "T")
-	}
-	return plain(a) == plain(b)
-}
+// sameZone compares the time zones of two machines.
+func sameZone(a, b string) bool { return sysvar.StandardZone(a) == sysvar.StandardZone(b) }
 
 // differs returns the settings of the server that change values or definitions, that a session
 // cannot set, and that the source has otherwise.

@@ -43,6 +43,8 @@ func (c *Config) readUpgrade(environ []string, file *settingsFile) error {
 		case slices.Contains(file.newForms, s.Key):
 			add(since, "the list or null of "+s.Key+" ("+file.name+")")
 		case origin == OriginDefault:
+		case valueSince(s.Key, c.texts[s.Key]) > spellingsSince:
+			add(valueSince(s.Key, c.texts[s.Key]), "the value of "+s.Key+" ("+origin+")")
 		case since > 0:
 			add(since, s.Key+" ("+origin+")")
 		case olderText(s, c.texts[s.Key]) != "":
@@ -74,6 +76,16 @@ func Since(key string) uint16 {
 	for _, v := range formats.Variables() {
 		if v.Key() == key && v.Since >= spellingsSince {
 			return v.Since
+		}
+	}
+	return 0
+}
+
+// valueSince returns the data format that has added a value to a setting, or 0.
+func valueSince(key, text string) uint16 {
+	for _, v := range formats.Variables() {
+		if v.Key() == key {
+			return v.Later[input.Word(text)]
 		}
 	}
 	return 0

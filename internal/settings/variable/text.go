@@ -106,9 +106,11 @@ func (d Definition) parse(text string) (sql.Value, error) {
 	}
 	v = sql.String(text)
 	if d.check != nil {
-		if _, err := d.check(v); err != nil {
+		checked, err := d.check(v)
+		if err != nil {
 			return v, &ValueError{err}
 		}
+		return checked, nil
 	}
 	return v, nil
 }

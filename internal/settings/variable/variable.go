@@ -46,6 +46,8 @@ type Values struct {
 	Failover string
 	// FailoverAcceptLoss allows an automatic failover that can lose confirmed commits.
 	FailoverAcceptLoss bool
+	// FailoverAfterCrash allows such a failover only after a crash that a node has seen.
+	FailoverAfterCrash bool
 	// InjectEmpty lets the leader commit harmless errant GTIDs at the source.
 	InjectEmpty bool
 	// ReadsFrom is host:port of the server to which kingbus forwards reads. If it is empty, this is
@@ -89,6 +91,8 @@ type Definition struct {
 	check func(sql.Value) (sql.Value, error)
 	get   func(Values) sql.Value
 	set   func(*Values, sql.Value)
+	// wasBool means that older nodes know only ON and OFF, and read them as booleans.
+	wasBool bool
 }
 
 // Setting is a setting of a node: see config.Setting. If Value is "", the flag needs no value.
@@ -321,14 +325,7 @@ func failover() []Definition {
 			get: func(v Values) sql.Value { return sql.String(v.Failover) },
 			set: func(v *Values, x sql.Value) { v.Failover = x.Text() },
 		},
-		flag(Definition{
-			Name: "kingbus_failover_accept_loss",
-			Setting: Setting{
-				Key: "failover-accept-loss", Default: "false", Before: "switch-hook",
-				Help: "fail over automatically even if that can lose confirmed commits, or leave two servers that " +
-					"confirm writes: without strict semi-sync, or after a shutdown that kingbus could not read",
-			},
-		}, func(v *Values) *bool { return &v.FailoverAcceptLoss }),
+		acceptLoss(),
 		flag(Definition{
 			Name: "kingbus_inject_empty",
 			Setting: Setting{
@@ -438,10 +435,12 @@ func (d Definition) variable(get func() Values) sql.Variable {
 
 // encode returns the JSON form of a value: a boolean, a number or a string.
 func (d Definition) encode(v sql.Value) any {
-	switch d.Type {
-	case sql.VarBool:
+	switch {
+	case d.Type == sql.VarBool:
 		return v == sql.Bool(true)
-	case sql.VarUint:
+	case d.wasBool && (v.Text() == "ON" || v.Text() == "OFF"):
+		return v.Text() == "ON"
+	case d.Type == sql.VarUint:
 		n, _ := v.Uint64()
 		return n
 	}
@@ -455,6 +454,8 @@ func (d Definition) decode(raw []byte) (sql.Value, error) {
 	switch {
 	case d.Type == sql.VarBool && (text == "true" || text == "false"):
 		return sql.Bool(text == "true"), nil
+	case d.wasBool && (text == "true" || text == "false"):
+		return d.check(sql.String(text))
 	case d.Type == sql.VarUint:
 		n, err := strconv.ParseUint(text, 10, 64)
 		if err != nil || n < d.Min || n > d.Max {

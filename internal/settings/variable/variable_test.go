@@ -58,6 +58,7 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_acknowledge":                         sql.String("quorum+2"),
 			"kingbus_replica_max_lag":                     sql.Uint(60000),
 			"kingbus_failover_limit":                      sql.Uint(3),
+			"kingbus_failover_accept_loss":                sql.String(AfterCrash),
 			"kingbus_hidden_statement_tables":             sql.String("ops.beat"),
 			"kingbus_inject_empty":                        sql.Bool(true),
 			"kingbus_loopback_clients":                    sql.String("keep"),
@@ -87,8 +88,10 @@ func set() (map[string]sql.Value, Values) {
 				Timeout:  1500 * time.Millisecond,
 				Policy:   acking.PolicyHold,
 			},
-			Waits:    acking.WaitSettings{Timeout: 250 * time.Millisecond, Replicas: 3},
-			Failover: FailoverAuto, ReadsFrom: "db2:3306", PrimaryNetworks: "10.0.1.0/24", SourceSyncs: SyncsInnoDB,
+			Waits:              acking.WaitSettings{Timeout: 250 * time.Millisecond, Replicas: 3},
+			FailoverAfterCrash: true,
+			Failover:           FailoverAuto, ReadsFrom: "db2:3306",
+			PrimaryNetworks: "10.0.1.0/24", SourceSyncs: SyncsInnoDB,
 		}
 }
 

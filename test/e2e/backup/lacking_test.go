@@ -35,7 +35,7 @@ func TestLackingReplica(t *testing.T) {
 			s.unloggedImport(long || flavour.MariaDB())
 			s.query(s.source, "CREATE TABLE d.log (id INT PRIMARY KEY)")
 			if !flavour.MariaDB() { // these MariaDB servers lack the configuration for an automatic failover
-				s.ask("config", "set", "failover=auto")
+				s.ask("config", "set", "failover=auto", "failover-accept-loss=after-crash")
 				s.loseFilteredRow(1)
 				s.restartAndRebuild()
 			}
@@ -215,6 +215,6 @@ func (s *lacking) restoreReplica() {
 	s.must(s.replica.Stop())
 	s.replaceData(s.replica, s.backup)
 	advice.Choose("accept").Follow(s.node.Run, nil)
-	s.ask("source", "failover", "db2")
+	s.ask("source", "failover", "db2", "--despite", "loss")
 	rig.AwaitValue(s.T, s.replica, "SELECT COUNT(*) FROM d.log WHERE id = 2 AND NOT @@read_only", "1")
 }

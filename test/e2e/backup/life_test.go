@@ -132,7 +132,7 @@ func (s *site) failOver(to *mysqltest.Instance) {
 	s.compare(to, moment{time.Now(), s.ledger})
 	s.source.Kill()
 	s.node.Await("the source is lost", func(st api.Status) bool { return st.Source.State != "streaming" })
-	s.ask("source", "failover", "--to", to.Name)
+	s.ask("source", "failover", "--to", to.Name, "--despite", "loss")
 	s.source = to
 	rig.AwaitValue(s.T, to, "SELECT status FROM information_schema.events", "ENABLED")
 }

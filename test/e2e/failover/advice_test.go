@@ -2,6 +2,7 @@ package failover
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -163,7 +164,9 @@ func (x *advised) differentRows(promoted bool) {
 	advice := rig.ReadAdvice(x.T, refusal)
 	if promoted {
 		x.source.Kill()
-		rig.Wants(x.T, nextStep(x.node, "source failover").First().Follow(x.kingbus, nil), "its rows differ")
+		refusal = fmt.Sprint(nextStep(x.node, "source failover").First().Try(x.kingbus, nil))
+		rig.Wants(x.T, rig.ReadAdvice(x.T, refusal).Choose("--despite rows_differ").Follow(x.kingbus, nil),
+			"its rows differ")
 		x.source, x.replica = x.replica, x.source
 		rig.Restart(x.T, x.replica)
 		x.checked.node.Insist("server", "rejoin", x.replica.Name)

@@ -29,7 +29,9 @@ func skipSyncs(t *testing.T, n *rig.Node, source, db2 *mysqltest.Instance, meanw
 	})
 	var command sync.WaitGroup
 	defer command.Wait()
-	command.Go(func() { out = fmt.Sprint(n.Run("source", "failover", "db2", "--force", "--timeout=2m")) })
+	command.Go(func() {
+		out = fmt.Sprint(n.Run("source", "failover", "db2", "--force", "--timeout=2m", "--despite", "loss"))
+	})
 	rig.AwaitValue(t, db2, syncsAndRows, "0 2 1")
 	meanwhile()
 	command.Wait()
@@ -72,7 +74,7 @@ func TestBacklogCrash(t *testing.T) {
 		rig.Execute(t, db2, "SET GLOBAL super_read_only = OFF; SET sql_log_bin = 0; XA ROLLBACK 'x'; "+
 			"SET GLOBAL super_read_only = ON")
 	}
-	refusal := fmt.Sprint(n.Run("source", "failover", "--force"))
+	refusal := fmt.Sprint(n.Run("source", "failover", "--force", "--despite", "loss"))
 	rig.Wants(t, refusal, "`kingbus finding accept crashed_unsynced db2`", "`kingbus server rejoin db2 --rebuild`")
 	defer startAgain(t, db2)()
 	rig.Wants(t, rig.ReadAdvice(t, refusal).Choose("--rebuild").Follow(n.Insisting(), nil), "a copy of db1")

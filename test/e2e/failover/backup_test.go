@@ -286,7 +286,7 @@ func TestBackupAcrossFailover(t *testing.T) {
 			rig.Execute(t, x.one, "DROP TABLE d.old; ALTER TABLE d.t ADD b INT, FORCE; INSERT INTO d.t VALUES (3, 3)")
 			x.awaitArchive()
 			x.one.Kill()
-			t.Log((&rig.Node{Process: x.node}).Insist("source", "failover"))
+			t.Log((&rig.Node{Process: x.node}).Insist("source", "failover", "--despite", "loss"))
 			awaitWritable(t, x.two)
 			rig.Execute(t, x.two, "CREATE TABLE d.new (id INT); INSERT INTO d.t VALUES (4, 4)")
 			rig.AwaitValue(t, x.two, "SELECT COUNT(*) FROM d.t", "4")

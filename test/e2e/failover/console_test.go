@@ -162,7 +162,7 @@ func showFailover(b *browser, n *rig.Node, source *mysqltest.Instance) {
 	source.Kill()
 	b.banner("bad", "Applications cannot write since", "db1\n! not connected", "kingbus source failover")
 	b.shoot("4-dead-source")
-	n.Insist("source", "failover")
+	n.Insist("source", "failover", "--despite", "loss")
 	b.banner("good", "db2\n✓ connected", "db2 became the source in place of db1 (", "kingbus server rejoin db1",
 		"its state cannot be read: ", "kill -9")
 	b.shoot("5-after-a-failover")

@@ -37,7 +37,7 @@ func TestEndings(t *testing.T) {
 		n.Start()
 	}
 	n := x.awaitOperator("stopped normally")
-	rig.Wants(t, n.Insist("source", "failover", "--dry-run"), "db2 can become the source", "CAN BE LOST")
+	refusesLoss(t, n, "db2 can become the source", "stopped normally")
 	rig.Wants(t, n.Insist("server", "list"), "0 transactions  yes")
 	heal()
 	rig.Restart(t, db1)
@@ -53,12 +53,14 @@ func TestEndings(t *testing.T) {
 	for _, n := range x.c.Nodes {
 		n.Start()
 	}
-	x.awaitOperator("no node has watched")
+	refusesLoss(t, x.awaitOperator("no node has watched"), "no node has watched")
 	rig.Restart(t, db1)
 	x.awaitVerdict(verdict.FailoverReady, db2)
 
-	t.Log("a source that does not wait for kingbus is replaced only after a crash")
+	t.Log("a source that does not wait for kingbus is replaced only after a crash, and only with a setting")
 	rig.Execute(t, db1, "SET GLOBAL rpl_semi_sync_source_timeout = 3600000")
+	x.awaitVerdict(verdict.FailoverBlocked, db2)
+	x.c.AwaitLeader().Insist("config", "set", "failover-accept-loss=after-crash")
 	x.awaitVerdict(verdict.FailoverAfterCrash, db2)
 	db1.Pause()
 	x.awaitOperator("no node has seen a crash")
@@ -84,6 +86,16 @@ func TestEndings(t *testing.T) {
 	x.book.Stop()
 	rig.AwaitCommits(t, db1)
 	x.book.Check(db1, true)
+}
+
+// refusesLoss checks that a failover needs --despite loss, and that --force is not enough.
+func refusesLoss(t *testing.T, n *rig.Node, reasons ...string) {
+	t.Helper()
+	out, err := n.Run("source", "failover", "--force")
+	if err == nil {
+		t.Fatalf("the failover has gone on: %s", out)
+	}
+	rig.Wants(t, out+err.Error(), append(reasons, "CAN BE LOST", "--despite loss")...)
 }
 
 // endings is a cluster that follows db1 through a proxy, and manages db1 and db2 at their own addresses.

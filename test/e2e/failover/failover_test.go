@@ -84,7 +84,7 @@ func TestFailover(t *testing.T) {
 	awaitEvents(t, n, "setting_changed", "managed server db2 added", "semi_sync_started", "source_lost",
 		"automatic failover from", "loss: nothing is lost", source.Name+" is the source in place of db1",
 		"failover_declined", "within the last hour")
-	n.Insist("source", "failover")
+	n.Insist("source", "failover", "--despite", "loss")
 	left := slices.DeleteFunc(candidates, func(inst *mysqltest.Instance) bool { return inst == source })
 	rejoin(t, c, one, rig.ExecutedOf(t, c.AwaitSource(left)))
 	for _, node := range c.Nodes {
@@ -174,7 +174,7 @@ func TestSilentNode(t *testing.T) {
 	last := rig.ExecutedOf(t, one)
 	n.Await("the last transaction", func(s api.Status) bool { return s.Stream.Executed.ContainsSet(last) })
 	one.Kill()
-	t.Logf("the failover:\n%s", n.Insist("source", "failover"))
+	t.Logf("the failover:\n%s", n.Insist("source", "failover", "--despite", "loss"))
 	checkRows(t, two, 1)
 	rig.Execute(t, two, "INSERT INTO d.t VALUES ()")
 	silent.Thaw()

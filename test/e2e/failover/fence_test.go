@@ -174,7 +174,7 @@ func TestSpecDisabledEvent(t *testing.T) {
 	rig.AwaitValue(t, two, enabled, "count")
 	rig.AwaitAtLeast(t, one, rig.ExecutedOf(t, two))
 	two.Kill()
-	n.Insist("source", "failover")
+	n.Insist("source", "failover", "--despite", "loss")
 	rig.AwaitValue(t, one, enabled, "count")
 	rig.AwaitValue(t, one, "SELECT COUNT(*) > 2 FROM d.t", "1")
 }

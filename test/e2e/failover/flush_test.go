@@ -34,7 +34,7 @@ func TestFlushOnReplica(t *testing.T) {
 	n.Await("the last transaction", func(s api.Status) bool { return s.Stream.Executed.ContainsSet(last) })
 	n.Insist("user", "add", "later", "--password-file", rig.PasswordFile(t, rig.Dir(t)))
 	one.Kill()
-	n.Insist("source", "failover")
+	n.Insist("source", "failover", "--despite", "loss")
 	rig.Execute(t, two, "INSERT INTO d.t VALUES ()")
 	rig.Restart(t, one)
 	rig.Execute(t, one, "FLUSH PRIVILEGES")

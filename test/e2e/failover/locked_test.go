@@ -79,7 +79,7 @@ func TestLockedAfterFailover(t *testing.T) {
 	one.Pause()
 	defer one.Kill()
 	awaitStandby(false)
-	failover := api.SwitchSource{Failover: true, Force: true}
+	failover := api.SwitchSource{Failover: true, Force: true, Despite: []string{"loss"}}
 	if _, err := api.OpStartSwitchover.Call(t.Context(), n.API(), failover); err != nil {
 		t.Fatal(err)
 	}

@@ -46,7 +46,7 @@ func TestMariaHiddenErrant(t *testing.T) {
 			data, err := os.ReadFile(path)
 			must(err)
 			must(os.WriteFile(path, tornBeforeCheckpoint(data), 0o600))
-			leader.Insist("source", "failover")
+			leader.Insist("source", "failover", "--despite", "loss")
 			must(one.Start(t.Context()))
 
 			wait.For(t, "the finding, without a rejoin", func() error {

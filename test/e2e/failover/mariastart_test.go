@@ -38,11 +38,12 @@ func TestMariaReplicaStops(t *testing.T) {
 	rig.Execute(t, x.replica, "STOP SLAVE")
 	rig.Execute(t, x.source, insert)
 	x.source.Kill()
-	if out, err := x.n.Run("source", "failover", "db2"); err == nil || !strings.Contains(out+err.Error(), "--despite") {
+	out, err := x.n.Run("source", "failover", "db2", "--despite", "loss")
+	if err == nil || !strings.Contains(out+err.Error(), "--despite loss,replication") {
 		t.Fatalf("a failover to a replica that an operator has stopped: %v\n%s", err, out)
 	}
 	restart()
-	t.Log(x.n.Run("source", "failover", "db2"))
+	t.Log(x.n.Run("source", "failover", "db2", "--despite", "loss"))
 	rig.AwaitValue(t, x.replica, count+" WHERE NOT @@GLOBAL.read_only", "2")
 	restart()
 	rig.AwaitValue(t, x.replica, "SELECT @@GLOBAL.read_only AND @@GLOBAL.rpl_semi_sync_master_enabled", "1")

@@ -127,7 +127,7 @@ func TestMidTransaction(t *testing.T) {
 				func(s api.Status) bool { return tc.unstored || s.Stream.Executed.Count() > before },
 			)
 			x.source.Kill()
-			out, err := x.n.Run("source", "failover", "db2")
+			out, err := x.n.Run("source", "failover", "db2", "--despite", "loss")
 			t.Log(out, err)
 			got, err := x.replica.QueryValue(
 				t.Context(),

@@ -78,7 +78,7 @@ func TestMySQL57(t *testing.T) {
 	ledger.Stop()
 	lost := func(s api.Status) bool { return !s.Source.Connected }
 	n.Await("the source is lost", lost)
-	refused("source", "failover") // it is recorded in the log, after the last transactions
+	refused("source", "failover", "--despite", "loss") // it is recorded in the log, after the last transactions
 	rig.AwaitAtLeast(t, db2, n.Await("the final set", lost).Stream.Executed)
 	rig.Execute(t, db2, "STOP SLAVE; RESET SLAVE ALL; "+
 		"SET GLOBAL rpl_semi_sync_master_enabled = ON, GLOBAL read_only = OFF")

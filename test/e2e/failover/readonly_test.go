@@ -42,7 +42,7 @@ func TestStartsReadOnly(t *testing.T) {
 	rig.AwaitCaughtUp(t, two, one)
 
 	one.Kill()
-	n.Insist("source", "failover")
+	n.Insist("source", "failover", "--despite", "loss")
 	rig.Execute(t, two, "INSERT INTO d.t VALUES ()")
 	n.Freeze()
 	rig.Restart(t, one)

@@ -41,7 +41,7 @@ func TestRebuild(t *testing.T) {
 
 	rebuild := func(old, source *mysqltest.Instance) (string, error) {
 		old.Kill()
-		n.Insist("source", "failover")
+		n.Insist("source", "failover", "--despite", "loss")
 		rig.Execute(t, source, "INSERT INTO d.t VALUES (100), (101)")
 		rig.Restart(t, old)
 		rig.AwaitValue(t, old, "SELECT variable_source FROM performance_schema.variables_info WHERE "+

@@ -42,7 +42,7 @@ func TestRelaxedReplica(t *testing.T) {
 				x.n.Insist("server", "rejoin", "db2", "--despite=crashed_relaxed")).Choose("accept crashed_relaxed db2")
 			x.source.Kill()
 			refusal := rig.ReadAdvice(t, fmt.Sprint(x.n.Run("source", "failover", "--force")))
-			out := refusal.Choose("--despite crashed_relaxed").Follow(x.n.Insisting(), nil)
+			out := refusal.Choose("--despite crashed_relaxed,loss").Follow(x.n.Insisting(), nil)
 			rig.Wants(t, out, "db2 is the source", "may lack rows")
 			t.Log(out, awaitEvents(t, x.n, "db2 may lack confirmed rows"))
 			t.Log(accept.Follow(x.n.Insisting(), nil))

@@ -35,7 +35,7 @@ func TestFailoverToRestored(t *testing.T) {
 	rig.AwaitCaughtUp(t, db2, db1)
 
 	db1.Kill()
-	out, err := n.Run("source", "failover", "db2", "--force")
+	out, err := n.Run("source", "failover", "db2", "--force", "--despite", "loss")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

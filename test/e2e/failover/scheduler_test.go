@@ -55,7 +55,7 @@ func moveEvent(t *testing.T, n *rig.Node, one, two *mysqltest.Instance, definer 
 	rig.AwaitValue(t, one, "SELECT @@GLOBAL.event_scheduler", "ON") // no pause remains that could start it
 	rig.Execute(t, one, "SET GLOBAL event_scheduler = OFF")
 	two.Kill()
-	n.Insist("source", "failover", "--force")
+	n.Insist("source", "failover", "--force", "--despite", "loss")
 	runsAt(one)
 
 	rig.Execute(t, one, "SET GLOBAL event_scheduler = OFF")

@@ -3,12 +3,14 @@ package failover
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
+	"kingbus/internal/admin/api"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
@@ -44,7 +46,10 @@ func TestSurplus(t *testing.T) {
 	rig.AwaitCaughtUp(t, two, one)
 
 	one.Kill()
-	n.Insist("source", "failover")
+	n.Await("the loss of the source", func(s api.Status) bool { return !s.Source.Connected })
+	refusal := fmt.Sprint(n.Run("source", "failover"))
+	rig.Wants(t, refusal, "CONFIRMED COMMITS CAN BE LOST")
+	rig.ReadAdvice(t, refusal).Choose("--despite loss").Follow(n.Insisting(), nil)
 	must(two, "INSERT INTO d.t VALUES (2, 'only the new source has it')")
 	if err := one.Start(ctx); err != nil {
 		t.Fatal(err)

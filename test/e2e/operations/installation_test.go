@@ -51,7 +51,8 @@ func newInstallation(t *testing.T, flavour mysqltest.Flavour, base uint64) *inst
 	}
 	db1 := x.servers[0]
 	db1.setSemiSync("enabled", on)
-	x.cluster = x.hosts.NewForwardingCluster(dir, db1.Instance, nodeNames, "--failover=auto")
+	x.cluster = x.hosts.NewForwardingCluster(dir, db1.Instance, nodeNames, "--failover=auto",
+		"--failover-accept-loss=after-crash") // for the rounds without strict semi-sync
 	for name, n := range x.cluster.Nodes {
 		x.disks[n] = disks[name]
 	}

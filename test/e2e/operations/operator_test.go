@@ -14,7 +14,10 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-const forced = "source failover --force"
+const (
+	forced      = "source failover --force"
+	despiteLoss = " --despite loss"
+)
 
 // command runs a command of kingbus until it succeeds, or until its output has one of the expected
 // refusals. It can fail while leadership moves. The summary counts the failures.
@@ -52,7 +55,8 @@ func (r *round) follow(address string) {
 
 // names reports whether the status names a command as the next step.
 func names(s api.Status, command string) bool {
-	return strings.Contains(s.Source.NextStep+s.Source.Verdict.Failover.Next, "`kingbus "+command+"`")
+	next := strings.ReplaceAll(s.Source.NextStep+s.Source.Verdict.Failover.Next, despiteLoss, "")
+	return strings.Contains(next, "`kingbus "+command+"`")
 }
 
 // needsOperator reports whether the status says that kingbus does not replace the source by itself.
@@ -75,7 +79,7 @@ func (r *round) act(s api.Status) {
 		r.failOver(line)
 	case names(s, forced) && r.hasCandidate():
 		line = forced
-		if out, _ := r.command(line + " --dry-run"); strings.Contains(out, "kill the old source") {
+		if out, _ := r.command(line + despiteLoss + " --dry-run"); strings.Contains(out, "kill the old source") {
 			line = "source failover"
 			r.keepDown()
 		}
@@ -91,10 +95,15 @@ func (r *round) act(s api.Status) {
 // failOver runs a failover after its dry run. kingbus may be faster, if the operator has killed the source.
 func (r *round) failOver(line string) {
 	const replaced = "answers: use `kingbus source switch`"
-	out, refused := r.command(line+" --dry-run", replaced)
+	out, refused := r.command(line+despiteLoss+" --dry-run", replaced)
 	r.warned = strings.Contains(out, "CAN BE LOST")
-	if !refused {
-		r.command(line, replaced)
+	if refused {
+		return
+	}
+	out, refused = r.command(line, replaced, despiteLoss)
+	if refused && !strings.Contains(out, replaced) {
+		r.warned = true
+		r.command(line+despiteLoss, replaced)
 	}
 }
 

@@ -153,11 +153,16 @@ func replacedBy(s api.Status, next *server) bool {
 // failOverByHand returns the refusal of the command. kingbus may be faster although it has promised nothing.
 func (x *site) failOverByHand(next *server) (refusal error) {
 	wait.For(x.t, "a failover, or a refusal that names a trait", rig.Paced(opinionPause, func() error {
-		if s, err := x.node.Status(); err == nil && replacedBy(s, next) {
+		s, err := x.node.Status()
+		if err == nil && replacedBy(s, next) {
 			refusal = nil
 			return nil
 		}
-		if _, refusal = x.command("source", "failover", next.Name); x.justified(refusal) {
+		args := []string{"source", "failover", next.Name}
+		if err == nil && s.Verdict.Failover.DespiteLoss { // as the status advises
+			args = append(args, "--despite", verdict.LossRefusal)
+		}
+		if _, refusal = x.command(args...); x.justified(refusal) {
 			return nil
 		}
 		return refusal

@@ -151,7 +151,7 @@ func (x *marks) disturb(history int, failover bool) {
 	case failover:
 		x.awaitNodes() // without semi-sync, a failover keeps only what has arrived
 		x.Source.Kill()
-		x.anyNode().Insist("source", "failover", x.spare.Name, "--force")
+		x.anyNode().Insist("source", "failover", x.spare.Name, "--force", "--despite", "loss")
 		x.Source = x.AwaitSource([]*mysqltest.Instance{x.spare})
 		rig.AwaitValue(x.T, x.Source, "SELECT @@GLOBAL.read_only", "0")
 	case history == 0:

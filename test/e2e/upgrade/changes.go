@@ -49,6 +49,9 @@ func clusterChanges() []Change {
 		{Command: "config set archive-retain-monthly=12 archive-retain-yearly=7 backup-overdue=8d", Needs: 8},
 		{Command: "config set leader-placement=near-source", Needs: 8},
 		{Command: "config set failover-stalled=10min", Needs: 9},
+		{Command: "config set failover-accept-loss=true", Needs: 5},
+		{Command: "config set failover-accept-loss=after-crash", Needs: 12},
+		{Command: "config reset failover-accept-loss"},
 		{Command: "source pause-failover 1h", Needs: 7},
 		{Command: "source resume-failover"},
 		{Command: "slot create a --user cdc --server-id 7 --from $FILE --max-size 1GiB --max-age 1h", Needs: 3},
@@ -123,7 +126,7 @@ func serverChanges() []Change {
 		// The upgraded node leads, and writes each step of the switchovers.
 		{Command: "node transfer n3", Prepare: "restart db2"}, // after its handover, db2 is expected to stop
 		{Command: "source switch --to db2 --dry-run", Needs: 3, Prepare: "catch up"},
-		{Command: "source switch db2 --timeout 1m", Needs: 3},
+		{Command: "source switch db2 --timeout 1m --despite other_settings", Needs: 3},
 		{Command: "source switch db1 --older --dry-run", Needs: 5, Prepare: "catch up"},
 		{Command: "source switch db1 --lock-out --timeout 1m", Needs: 5},
 		{Command: "source switch db2 --older --timeout 1m", Needs: 5, Prepare: "catch up"},
@@ -144,9 +147,9 @@ func serverChanges() []Change {
 		// An older node leads, and fails over.
 		{Command: "node transfer n1"},
 		{Command: "binlog purge --before 168h"},
-		{Command: "source failover --force --dry-run", Needs: 3, Prepare: "catch up"},
-		{Command: "source failover --to db2 --dry-run", Needs: 3, Prepare: "kill db1"},
-		{Command: "source failover --to db2 --timeout 1m --force --despite hook", Needs: 3},
+		{Command: "source failover --force --despite loss --dry-run", Needs: 3, Prepare: "catch up"},
+		{Command: "source failover --to db2 --despite loss --dry-run", Needs: 3, Prepare: "kill db1"},
+		{Command: "source failover --to db2 --timeout 1m --force --despite hook,loss", Needs: 3},
 		{Command: "server remove db1", Needs: 3, Refusal: noServer},
 	}
 }

@@ -234,6 +234,11 @@ all others to the new source.
 If the replica does not catch up within --timeout, kingbus cancels the switchover, and the old
 source accepts writes again.
 
+kingbus refuses a replica that is known to differ from the source (rows_differ, missing_tables),
+that has tables which must be compared first (suspect_tables, unverified_copy, crashed_tables), or
+that has another time zone, sql_mode, character set or collation (other_settings). The refusal
+prints the command with --despite, and says what that would cost.
+
 The cluster does the work, so the switchover continues even if this command or a node stops. To
 see its progress, run "kingbus source switch" without a name.`
 
@@ -246,7 +251,7 @@ func sourceSwitchCommand(p cli.Process) *cobra.Command {
 		Example: "  kingbus source switch db2 --dry-run\n  kingbus source switch db2",
 		Args:    cobra.MaximumNArgs(1),
 	}
-	limit := cli.DurationFlag(cmd.Flags(), "timeout", 10*time.Second,
+	limit := cli.DurationFlag(cmd.Flags(), "timeout", roster.SwitchoverTime,
 		"how long writes may be refused before the switchover is cancelled")
 	promoted := cmd.Flags().Bool("promoted", false,
 		"only follow the server, because another tool has already promoted it (orchestrator, for example)")
@@ -256,12 +261,16 @@ func sourceSwitchCommand(p cli.Process) *cobra.Command {
 		"switch even if some accounts cannot log in to the new source: missing or locked, or without their plugin")
 	to := cmd.Flags().String("to", "", "the same as `NAME`")
 	dry := cmd.Flags().Bool("dry-run", false, "only check whether the switchover is possible")
+	despite := despiteFlag(cmd, roster.Switch{})
 	cli.StrictFlag(cmd, cli.HasWarnings+", or "+cli.WorkLeft)
 	out := cli.JSONFlag(cmd, p)
 	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
 		name, err := newSource(*to, args)
 		if err != nil {
 			return err
+		}
+		if err := (&roster.Switch{Promoted: *promoted, Despite: *despite}).CheckDespite(); err != nil {
+			return cli.WithCode(cli.ExitUsage, err)
 		}
 		if len(args) == 0 && !cmd.Flags().Changed("to") {
 			sw, err := api.OpGetSwitchover.Call(ctx, c.Client)
@@ -276,6 +285,7 @@ func sourceSwitchCommand(p cli.Process) *cobra.Command {
 		}
 		body := api.SwitchSource{
 			To: name, Seconds: limit.Seconds(), DryRun: *dry, Promoted: *promoted, LockOut: *lockOut, Older: *older,
+			Despite: *despite,
 		}
 		sw, err := api.OpStartSwitchover.Call(ctx, c.Client, body)
 		if err != nil {
@@ -307,6 +317,12 @@ func switchoverCommand(p cli.Process) *cobra.Command {
 	return cmd
 }
 
+// despiteFlag adds --despite to the command for a kind of switch. The node refuses, and prints the command.
+func despiteFlag(cmd *cobra.Command, kind roster.Switch) *[]string {
+	return cmd.Flags().StringSlice("despite", nil, "go on although the result may be wrong for the reasons with these "+
+		"`CODES`: "+strings.Join(kind.DespiteCodes(), ", "))
+}
+
 // newSource returns the server that the argument or --to names, or "".
 func newSource(to string, args []string) (string, error) {
 	switch {
@@ -320,15 +336,17 @@ func newSource(to string, args []string) (string, error) {
 
 // reportSwitch prints the result of a dry run, or follows a switchover or a failover to its end.
 func reportSwitch(ctx context.Context, c *cli.Client, out cli.Printer, sw roster.Switch, dry bool) error {
+	costs := sw.Costs() // the operator has accepted these
+	warns := slices.ContainsFunc(sw.Warnings, func(w string) bool { return !slices.Contains(costs, w) })
 	if dry {
-		out.Process.DoubtIf(sw.Error != "" || len(sw.Warnings) > 0, cli.HasWarnings)
+		out.Process.DoubtIf(warns || sw.Error != "" && len(sw.Warnings) == 0, cli.HasWarnings)
 		return errors.Join(writeDryRun(out.Steps(), sw), out.Data(sw))
 	}
 	sw, err := watchSwitch(ctx, c, out.Steps(), sw)
 	if err != nil {
 		return err
 	}
-	out.Process.DoubtIf(len(sw.Warnings) > 0, cli.HasWarnings)
+	out.Process.DoubtIf(warns, cli.HasWarnings)
 	out.Process.DoubtIf(sw.Error != "", cli.WorkLeft)
 	return errors.Join(switchResult(out.Steps(), sw), out.Data(sw))
 }
@@ -346,10 +364,16 @@ example because its commits hang on a full disk. kingbus then stops acknowledgin
 but makes it read-only only after the promotion. So without strict semi-sync, both servers can
 confirm writes for a while. --dry-run warns you of that.
 
-If kingbus refuses the server that you name, the message says what it would cost to go on. You
-can overrule four refusals with --despite: replication (its replication was stopped),
-errant_transactions (it has changes that kingbus lacks), crashed_relaxed (it has crashed without
-syncing each commit), and hook (the program in the setting switch-hook fails).
+The command refuses if confirmed commits can be lost, for example without strict semi-sync, or
+after a shutdown that kingbus could not read. Starting the source then loses nothing. --force does
+not accept that loss; --despite loss does.
+
+A refusal prints the command with --despite, and says what that would cost. You can also overrule
+these refusals of a replica: rows_differ and missing_tables (it is known to differ from the
+source), other_settings (kingbus cannot give it the source's time zone, sql_mode, character set or
+collation), replication (its replication was stopped), errant_transactions (it has changes that
+kingbus lacks), crashed_relaxed (it has crashed without syncing each commit), and hook (the program
+in the setting switch-hook fails).
 
 To let kingbus fail over by itself, run ` + "`kingbus config set failover=auto`" + `.
 docs/outage/source-lost.md has all steps for a lost source.`
@@ -367,7 +391,7 @@ func sourceFailoverCommand(p cli.Process) *cobra.Command {
 		"that, the failover fails without promoting it")
 	dry := cmd.Flags().Bool("dry-run", false, "only show which server would become the source, and what may be lost")
 	force := cmd.Flags().Bool("force", false, "replace the source although it answers")
-	despite := cmd.Flags().StringSlice("despite", nil, "overrule the refusals with these `CODES`; needs NAME")
+	despite := despiteFlag(cmd, roster.Switch{Failover: true})
 	cli.StrictFlag(cmd, cli.HasWarnings+", or "+cli.WorkLeft)
 	out := cli.JSONFlag(cmd, p)
 	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
@@ -375,7 +399,7 @@ func sourceFailoverCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := (&roster.Switch{To: name, Failover: true, Despite: *despite}).CheckDespite(); err != nil {
+		if err := (&roster.Switch{Failover: true, Despite: *despite}).CheckDespite(); err != nil {
 			return cli.WithCode(cli.ExitUsage, err)
 		}
 		body := api.SwitchSource{
