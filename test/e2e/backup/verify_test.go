@@ -48,7 +48,7 @@ func TestVerification(t *testing.T) {
 			}
 			v.source.Kill()
 			v.node.Await("the loss", func(st api.Status) bool { return !st.Source.Connected })
-			v.ask("failover", "db2", "--despite", "loss")
+			v.ask("failover", "db2")
 			v.query(replica, "INSERT INTO d.quiet VALUES (-1)")
 		})
 	}

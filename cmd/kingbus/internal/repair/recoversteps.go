@@ -135,6 +135,9 @@ func (s siteSteps) restoreSource(r RecoveredArchive) {
 // installCA adds the steps that give the new CA to servers which have survived.
 func (s siteSteps) installCA() {
 	for _, server := range append([]mysqlctl.Server{s.source}, s.replicas...) {
+		if server.Name == "" { // the source is not managed
+			continue
+		}
 		s.add("Give the new CA to "+server.Name+", which does not verify the nodes until then. If that machine is "+
 			"gone, skip this. If it has no node, see docs/security.md#managed-replicas", server.Host,
 			"kingbus server install")

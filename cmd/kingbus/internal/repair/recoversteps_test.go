@@ -24,3 +24,21 @@ func TestScheduleStep(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// TestCAStep: each managed server that has survived gets the new CA, also the source.
+func TestCAStep(t *testing.T) {
+	for name, want := range map[string][]string{
+		"main": {"db1: kingbus server install", "r1: kingbus server install"},
+		"":     {"r1: kingbus server install"},
+	} {
+		var got []string
+		siteSteps{
+			source:   mysqlctl.Server{Name: name, Host: "db1"},
+			replicas: []mysqlctl.Server{{Name: "spare", Host: "r1"}},
+			add:      func(_, host string, commands ...string) { got = append(got, host+": "+commands[0]) },
+		}.installCA()
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
