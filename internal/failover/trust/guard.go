@@ -24,8 +24,8 @@ import (
 const (
 	// freshFor is how long a Guard uses what it has read. A command can run for hours.
 	freshFor = 5 * time.Second
-	// readTime limits the reads during a login, which the server ends after its connect_timeout.
-	readTime = 3 * time.Second
+	// readTime limits the reads during a login. Some logins have only 3 s, and a refusal must not become a timeout.
+	readTime = 1500 * time.Millisecond
 )
 
 // NoTLS stands for the key of a server that offers no TLS.

@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/archive"
+	"kingbus/test/kit/bubble"
 )
 
 // identity is a self-signed certificate for localhost. The zero value is a server without TLS.
@@ -68,6 +69,10 @@ func TestGuard(t *testing.T) {
 // TestGuardReadsAgain: the archive gets an accepted key a moment after the cluster. An error changes nothing.
 func TestGuardReadsAgain(t *testing.T) {
 	a, b := newIdentity(t), newIdentity(t)
+	bubble.Test(t, func(t *testing.T) { readsAgain(t, a, b) })
+}
+
+func readsAgain(t *testing.T, a, b identity) {
 	stored := []string{a.key, "", a.key, b.key, ""}
 	g, err := NewGuard(t.Context(), func(context.Context) ([]archive.Server, error) {
 		key := stored[0]

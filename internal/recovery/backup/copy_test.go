@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/recovery/backup/scratch"
 )
 
@@ -33,5 +35,18 @@ func TestFullDiskIsOwnCause(t *testing.T) {
 		if got := ownCause(t.Context(), err); got != "a disk was too full" {
 			t.Errorf("%v: the cause is %q", err, got)
 		}
+	}
+}
+
+// TestCopyVerifiesFirst: a donor that fails its second verification is not copied.
+func TestCopyVerifiesFirst(t *testing.T) {
+	refusing := &dialer.Dialer{Policy: func(string, dialer.Target) (dialer.Trust, error) {
+		return dialer.Trust{}, wire.ErrUntrusted
+	}}
+	defer refusing.Close()
+	c := &creation{CreateConfig: CreateConfig{Dialer: refusing, Progress: func(string, string, uint64, uint64) {}}}
+	err := c.runCopy(t.Context(), &donor{}, func() error { return errors.New("the copy has logged in") })
+	if !errors.Is(err, wire.ErrUntrusted) || ownCause(t.Context(), err) != "" {
+		t.Errorf("got %v", err)
 	}
 }
