@@ -126,8 +126,9 @@ func relatedObjects(p pair) {
 		ALTER TABLE bills DROP FOREIGN KEY billed; ALTER TABLE stock DROP reserved; DROP TABLE orders, users, log`)
 	plan := p.restore("r.orders", "")
 	p.says(plan.Doubts.Texts(), "trigger r.logs fails until you create its definer", "r.stock has no more: reserved",
-		"r.logs names the table r.log.", "view r.open cannot be read", "view rr.recent has used r.orders",
-		"lacks its parent r.users", "rows of rr.items without their parent in r.orders: 1", "foreign key billed")
+		"r.logs names the table r.log.", "view rr.recent has used r.orders",
+		"lacks its parent r.users", "rows of rr.items without their parent in r.orders: 1", "foreign key billed",
+		"view r.open cannot be read")
 	p.runScript(p.source, plan)
 	p.same("SHOW CREATE VIEW rr.recent", "SHOW CREATE TABLE r.bills")
 }
