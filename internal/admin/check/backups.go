@@ -106,7 +106,7 @@ func (f *findings) backups(s *backups.Summary, source string) {
 // because it is what later tests compare the server with, and what a MariaDB is rebuilt from.
 func drifted(d backups.Drifted, source string) health.Finding {
 	name := cmp.Or(d.Managed, d.Server)
-	who, again := name, "`kingbus backup create --from "+input.Shell(d.Server)+"`"
+	who, again := name, "`kingbus backup create --from "+input.Shell(d.Server)+" --despite backup`"
 	if d.Server == backups.Handed {
 		who, again = "the server that --from-dir copies", "a new backup of it"
 	}

@@ -100,14 +100,23 @@ func (r Record) continues(stored Record) bool {
 	return r.Reason == stored.Reason && stored.IsOf(r.UUID) && (r.Reason != Tested || r.Found.Equal(stored.Found))
 }
 
-// AddTested returns the table with a record of the reason Tested. Of a known one, it takes only the end. The record needs
-// a Found, which identifies it.
+// AddTested returns the table with a record of the reason Tested. Of a known one, it takes only the end and the sound
+// servers. The record needs a Found, which identifies it.
 func (t Table) AddTested(r Record) Table {
 	r.Reason, r.UUID = Tested, t.identity(r.UUID)
 	if !r.Open() {
 		t = t.End(r.continues, r.Until)
 	}
-	return t.adopt(r, r.Found)
+	t = t.adopt(r, r.Found)
+	t.Records = slices.Clone(t.Records)
+	if i := slices.IndexFunc(t.Records, r.continues); i >= 0 {
+		for uuid, at := range r.Sound {
+			if old, known := t.Records[i].Sound[t.identity(uuid)]; !known || at.Before(old) {
+				t.Records[i].Sound = with(t.Records[i].Sound, t.identity(uuid), at)
+			}
+		}
+	}
+	return t
 }
 
 // Disproved reports whether the interval of a drift is empty, because its only backup has passed another test.

@@ -80,9 +80,10 @@ func (c *creation) doubtRecords(ctx context.Context, a *Archive) error {
 	if replay != "" {
 		c.Warn(replay)
 	}
-	if m.Doubt == "" && own != "" {
+	if m.Doubt == "" {
 		m.Doubt, m.Recorded = own, true
 	}
+	m.Recorded = m.Recorded && own != ""
 	return nil
 }
 

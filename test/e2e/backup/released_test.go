@@ -33,8 +33,9 @@ func TestReleasedBackups(t *testing.T) {
 	t.Run("0.9.0", func(t *testing.T) {
 		const ofSource = "20270105T123227Z-qwjh7b"
 		s := openReleased(t, "format11/mariadb-new")
-		s.refusedFor("archive,backup", "--to", "latest") // the newer backup has failed its test
-		s.restore(ofSource, "--to", "latest", "--backup", ofSource, "--despite", "archive,backup")
+		// The newer backup has failed its test, and the replay of this one may lack what was never logged.
+		s.refusedFor("archive,backup", "--to", "latest")
+		s.restore(ofSource, "--to", "latest", "--despite", "archive,backup")
 		s.wantRows(false, "cards")
 	})
 }

@@ -22,7 +22,7 @@ func (m Manifest) Copy() distrust.Copy {
 
 func markWrong(all []Backup, t distrust.Table) {
 	for i, b := range all {
-		all[i].Wrong = t.Doubting(b.Copy())
+		all[i].Wrong, all[i].hasTable = t.Doubting(b.Copy()), len(t.Records) > 0
 	}
 }
 
@@ -60,8 +60,12 @@ func withTests(t distrust.Table, all []Backup, drifts Drifts) distrust.Table {
 			r.Since = d.Since
 		case d.Against < d.Backup && d.IsOf(against.Manifest):
 			r.Since = against.after()
-		case d.Against > d.Backup && against.Server.UUID != "": // it is of the source
-			r.Sound = map[string]time.Time{against.Server.UUID: against.Copy().From}
+		}
+		// The test may have run long after the backup in which it has found the fault.
+		for _, b := range slices.Backward(all) {
+			if c := b.Copy(); c.Source && c.UUID != "" && !d.IsOf(b.Manifest) && c.From.After(d.Since) {
+				r.Sound = map[string]time.Time{c.UUID: c.From}
+			}
 		}
 		if d.UUID != "" {
 			t = t.AddTested(r)
@@ -140,7 +144,7 @@ func (b Backup) DoubtsAt(moment time.Time, what string) (all []Doubt) {
 			all = append(all, Doubt{d.Describe(what), d.Scope})
 		}
 	}
-	if b.Doubt != "" && (!b.Recorded || len(b.Wrong) == 0) { // the archive may have lost the table
+	if b.Doubt != "" && !(b.Recorded && b.hasTable) {
 		all = append(all, Doubt{what + " " + DoubtText(b.Doubt), distrust.AllTables})
 	}
 	if d := b.Drift; d != nil {

@@ -50,6 +50,8 @@ type Backup struct {
 	Drift *Drift
 	// Wrong has the doubts that Binlog.Mark has found in the table of reasons.
 	Wrong []distrust.Doubt
+	// hasTable means that this table had records, so the archive has not lost it.
+	hasTable bool
 }
 
 func (b Backup) intact() bool { return len(b.Missing) == 0 }
