@@ -7,7 +7,7 @@ data-dir: /var/lib/kingbus
 mysql-listen: 127.0.0.1:3307
 
 # The source, and a file with the password of its account. Only root and the group kingbus may read
-# this file.
+# this file. A source on another machine needs TLS, because kingbus pins its key.
 #source: mysql://kingbus@db1:3306
 #source-password-file: /etc/kingbus/source.pw
 
@@ -23,7 +23,7 @@ mysql-listen: 127.0.0.1:3307
 #initial-cluster: k1=k1:8407,k2=k2:8407,k3=k3:8407
 #peer-secret-file: /etc/kingbus/peer-secret   # the same on all nodes; from `kingbus node secret`
 
-# An archive of the binlog: see /usr/share/doc/kingbus/docs/archive.md.
+# An archive of the binlog, which needs a key: see /usr/share/doc/kingbus/docs/archive.md.
 #archive: s3://BUCKET/PREFIX?region=NAME
 #archive-identity-file: /etc/kingbus/archive.key   # the same on all nodes; from `kingbus archive key`
 

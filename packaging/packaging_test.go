@@ -236,7 +236,8 @@ func chartValues(t *testing.T, helm string) {
 
 // chartZones checks the service for applications and the spreading, with several versions of Kubernetes.
 func chartZones(t *testing.T, helm string) {
-	const on, own = "primary.enabled=true", "settings.primary-listen=:6446"
+	const networks = ",settings.primary-networks=10.0.0.0/8"
+	const on, own = "primary.enabled=true" + networks, "settings.primary-listen=:6446" + networks
 	for _, tc := range []struct{ version, set, want, not string }{
 		{"1.30.9", on, "name: shop-primary", "trafficDistribution"},
 		{"v1.31.0-eks-a737599", on, "trafficDistribution: PreferClose", "topologySpread"},
@@ -245,6 +246,10 @@ func chartZones(t *testing.T, helm string) {
 		{"1.35.0", on + "," + own, "{name: primary, containerPort: 6446}", "0.0.0.0:3306"},
 		{"1.35.0", on + ",settings.primary-listen=127.0.0.1:3306", "remove the setting", "kind: Service"},
 		{"1.35.0", own, "KINGBUS_PRIMARY_LISTEN", "primary"}, // such a release may have its own service
+		{"1.35.0", "primary.enabled=true", "needs their networks", "kind: Service"},
+		{"1.35.0", "settings.primary-listen=:6446", "needs their networks", "kind: Service"},
+		{"1.35.0", "settings.primary-listen=127.0.0.1:6446", "KINGBUS_PRIMARY_LISTEN", "needs their networks"},
+		{"1.35.0", "primary.enabled=true,settings.primary-networks={0.0.0.0/0,::/0}", `"0.0.0.0/0,::/0"`, "Error"},
 		{"1.29.9", on, "terminationGracePeriodSeconds: 30", "preStop"},
 		{"1.30.0", on, "preStop: {sleep: {seconds: 5}}", "externalTrafficPolicy"},
 		{"1.35.0", on + ",primary.stopDelaySeconds=40", "terminationGracePeriodSeconds: 70", "SourceRanges"},

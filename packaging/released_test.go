@@ -62,8 +62,10 @@ func chartReleased(t *testing.T, helm string) {
 	} {
 		chart := chartWith(t, "testdata/values-"+commit+".yaml")
 		known := contentOf(t, "../cmd/kingbus/testdata/surface/"+commit+".txt")
-		cpu := regexp.MustCompile(`cpu: (\d+m)`).FindStringSubmatch(contentOf(t, "testdata/values-"+commit+".yaml"))[1]
-		existing := installed{pods: 3, ready: 3, env: env, cpu: cpu}.objects()
+		// The values of 0.9.0 name their default only in a comment.
+		values := contentOf(t, "testdata/values-"+commit+".yaml")
+		cpu := regexp.MustCompile(`(?:cpu:|release requests) (\d+m)`).FindStringSubmatch(values)[1]
+		existing := installed{pods: 3, ready: 3, env: env, portEnv: "KINGBUS_PRIMARY_LISTEN", cpu: cpu}.objects()
 		for _, set := range []string{
 			"replicas=3",
 			"settings.source=mysql://u@db1,tlsSecret=tls,monitoring=true,updateStrategy=OnDelete,runAs.user=7," +

@@ -24,6 +24,7 @@ import (
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/base/keys"
 	"kingbus/test/kit/child"
+	"kingbus/test/kit/launch"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/s3test"
 	"kingbus/test/kit/wait"
@@ -182,6 +183,9 @@ func serveProgram(t *testing.T, program, dir string, args ...string) *daemon {
 		"--log-format", "json", "--log-level", "debug",
 	}, args...)...)
 	cmd.Path, cmd.Stderr = program, &d.log
+	if program == os.Args[0] {
+		cmd.Env = append(cmd.Env, launch.PlainArchive(args)...)
+	}
 	d.launch(cmd)
 	ready := d.awaitLogged("ready")[0]
 	d.mysql = fmt.Sprint(ready["mysql"])

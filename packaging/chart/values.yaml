@@ -46,7 +46,8 @@ service:
   port: 3307
   annotations: {}
 
-# The service RELEASE-primary, which forwards applications to the source. It turns primary-listen on.
+# The service RELEASE-primary, which forwards applications to the source. It turns primary-listen on, which
+# needs settings.primary-networks: the networks of the applications, like 10.0.1.0/24.
 primary:
   enabled: false
   type: ClusterIP

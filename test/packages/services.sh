@@ -69,7 +69,8 @@ cluster() {
 	sql db1 "$shop"
 	on k1 install -d -g archive -m 2770 /srv/archive/mysql
 	for name in k1 k2 k3; do on $name usermod --append --groups archive kingbus; done
-	prints '*' on k1 kingbus init --archive file:///srv/archive/mysql --reads --primary-listen 0.0.0.0:3306 </dev/null
+	prints '*' on k1 kingbus init --archive file:///srv/archive/mysql --reads --primary-listen 0.0.0.0:3306 \
+		--primary-networks all </dev/null
 	for name in k2 k3; do on k1 kingbus node token 2>/dev/null | prints '*is a voter now*' on $name kingbus join k1; done
 	prints '*The servers are prepared*' on k1 kingbus server prepare db1 r1 --backup-password-file backup.pw \
 		--user dba --yes --confirm-gtids --password-file - <<<dba-secret

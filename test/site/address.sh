@@ -57,8 +57,8 @@ set_up() {
 	sql db1 "GRANT ALL ON *.* TO dba IDENTIFIED BY 'dba-secret' WITH GRANT OPTION;
 		CREATE DATABASE shop; CREATE TABLE shop.orders (id SERIAL, number BIGINT);
 		GRANT ALL ON shop.* TO shop IDENTIFIED BY 'shop-secret'"
-	prints '*' on k3 kingbus init --primary-listen 0.0.0.0:6446 --source mysql://dba@db1:3306 \
-		--source-password-file - <<<dba-secret
+	prints '*' on k3 kingbus init --primary-listen 0.0.0.0:6446 --primary-networks all \
+		--source mysql://dba@db1:3306 --source-password-file - <<<dba-secret
 	for name in db1 r1; do
 		on k3 kingbus node token 2>/dev/null | prints '*is a voter now*' on $name kingbus join k3
 	done

@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/settings/password"
+	"kingbus/internal/settings/permission"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/storage/archive/upload"
 )
@@ -70,6 +71,8 @@ type Cluster struct {
 	Exposure password.Exposure
 	// Encryption has the nodes that are up, and encrypt their data.
 	Encryption []Encryption
+	// Defaults are those on which the nodes rely.
+	Defaults []permission.Default
 	// Placement, Kept, Upstream, Archive and Reads may be nil.
 	Placement *placement.Status
 	Kept      *source.Kept

@@ -49,6 +49,7 @@ func (f *findings) collect(c Cluster, servers func()) {
 	f.rotations(c.Rotating)
 	f.loggedPasswords(c.Exposure)
 	f.encryption(c)
+	f.defaults(c)
 }
 
 // rotations adds the accounts whose password rotation is unfinished.

@@ -177,6 +177,7 @@ func settings() []Record {
 		{Setting, TokenPrefix, 8, nil, "a [named token](../tokens.md) with the SHA-256 of its secret, by name"},
 		{Setting, SharedTokensKey, 8, nil, "which shared tokens are valid: `on`, `read-only` or `off`"},
 		{Setting, LoopbackKey, 9, nil, "`true` if `loopback-clients=auto` means `avoid`, as in a new cluster"},
+		{Setting, PermissionsKey, Permissions, nil, "the [open defaults](../security.md#after-an-upgrade) that stay"},
 		{Setting, "server-key/", 7, nil, "the fingerprints of a server's present and next TLS key, by `HOST:PORT`"},
 		{Setting, CAFilesKey, CAFiles, nil, "where the machines of the servers have the cluster's CA"},
 	}
@@ -334,6 +335,7 @@ func reports() []Record {
 		},
 		{Report, "notify", 9, nil, "whether a node can notify, and the findings about itself"},
 		{Report, "newer", 9, nil, "the settings of a node that the previous release lacks, during an upgrade"},
+		{Report, "doors", Permissions, nil, "which of a node's link, archive and port depend on a default"},
 		{Report, "standby", 7, nil, "whether a node has a standby session with the source"},
 		{
 			Report, "archive", 5,
@@ -348,7 +350,7 @@ func reports() []Record {
 				"status.backups.drifted": Drifts, "status.backups.settled": Drifts,
 				"status.backups.doubted_backups": Distrust, "status.backups.doubt": Distrust,
 				"status.backups.test.different": Distrust,
-				"status.incomplete": 7, "status.upkeep": 7, "own.retention.long_term": LongTerm,
+				"status.incomplete":             7, "status.upkeep": 7, "own.retention.long_term": LongTerm,
 				"status.final": FinalArchive,
 			},
 			"the status of the archive, and the node's own settings for it",

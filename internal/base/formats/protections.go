@@ -21,6 +21,7 @@ func protections() []protection {
 		{"account/", "reads_login", nil},
 		{VariablesKey, "kingbus_primary_networks", []string{""}},
 		{VariablesKey, "kingbus_loopback_clients", []string{"auto", "keep"}},
+		{VariablesKey, "kingbus_source_tls", []string{"auto", "disabled", "preferred"}},
 		{PartialKey, "uuid", nil},
 		{FilteredKey, "uuid", nil},
 		{"crashed/", "", nil},

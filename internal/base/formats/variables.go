@@ -63,6 +63,8 @@ func Variables() []Variable {
 		{Name: "kingbus_loopback_clients", Since: 9},
 		{Name: "kingbus_leader_placement", Since: 8},
 		{Name: "kingbus_hidden_statement_tables", Since: 9},
+		{Name: "kingbus_source_tls", Since: Permissions},
+		{Name: "kingbus_archive_unencrypted", Since: Permissions},
 		{Name: "kingbus_source_syncs", Since: SourceSyncs},
 	}
 }

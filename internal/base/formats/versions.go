@@ -42,7 +42,12 @@ const (
 	Healing = 8
 	// LeaderStarts is for MariaDB replicas that leave their start to the leader. An older leader would not start them.
 	LeaderStarts = 9
+	// Permissions is for the refusal of a link, an archive or a port that is open although no setting says so.
+	Permissions = 12
 )
+
+// PermissionsKey is the setting of package permission. The archive has a copy, for a recovery.
+const PermissionsKey = "permissions"
 
 // Version describes a data format for docs/format/records.md.
 type Version struct {

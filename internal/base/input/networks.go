@@ -19,7 +19,7 @@ func ParseNetworks(text string) (list Networks, err error) {
 		network, err := netip.ParsePrefix(word)
 		if ip, notIP := netip.ParseAddr(strings.Trim(word, "[]")); notIP == nil {
 			if ip.IsUnspecified() { // as a network, it would have no client
-				return nil, fmt.Errorf("no client has the address %s. For all clients, leave the list empty", ip)
+				return nil, fmt.Errorf("no client has the address %s. For all clients, give 0.0.0.0/0,::/0", ip)
 			}
 			network, err = ip.Prefix(ip.BitLen())
 		}

@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/replication/source"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/settings/variable"
 )
 
 // Following describes the source that this node follows as the leader. The node's own settings are
@@ -37,12 +38,7 @@ func (f *Following) GetPublicKeyOf(address string) bool {
 		return f.Setting.PublicKey
 	}
 	host, _, _ := net.SplitHostPort(address) // "" is not on this machine
-	return f.Source.TLS == wire.TLSDisabled || isLoopback(host)
-}
-
-func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return f.Source.TLS == wire.TLSDisabled || variable.IsLoopback(host)
 }
 
 // Current has the Following that applies now. It is safe for concurrent use.

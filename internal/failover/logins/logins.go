@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net"
 
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/failover/fleet"
@@ -16,6 +17,7 @@ import (
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/password"
 	"kingbus/internal/settings/program"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/stream"
 )
 
@@ -28,6 +30,8 @@ type Logins struct {
 	Fleet     *fleet.Fleet
 	Dialer    *dialer.Dialer
 	Route     *lookup.Route
+	// TLS returns the value of source-tls, and whether the cluster has permission.Link.
+	TLS func() (mode variable.SourceTLS, permitted bool)
 }
 
 // SourceOf returns the node's own settings, overridden by those of the cluster.
@@ -46,8 +50,28 @@ func (l *Logins) SourceOf(s follow.Setting) config.Source {
 		src.Compression, _ = wire.ParseAlgorithms(s.Compression) // Decode has checked it
 	}
 	src.ZstdLevel = cmp.Or(s.ZstdLevel, src.ZstdLevel)
-	src.TLS = s.TLSMode(src.TLS, src.TLSFiles.CA != "")
+	src.TLS = l.modeAt(s, src.Host)
 	return src
+}
+
+// modeAt returns the TLS mode of a link to a host.
+func (l *Logins) modeAt(s follow.Setting, host string) wire.TLSMode {
+	mode, permitted := l.TLS()
+	return s.TLSMode(mode.Mode(host, permitted), l.Settings.Source.TLSFiles.CA != "")
+}
+
+// NeedsPermission reports whether a link to a host has another TLS mode with permission.Link than without it.
+func (l *Logins) NeedsPermission(s follow.Setting, host string) bool {
+	mode, _ := l.TLS()
+	hasCA := l.Settings.Source.TLSFiles.CA != ""
+	return s.TLSMode(mode.Mode(host, true), hasCA) != s.TLSMode(mode.Mode(host, false), hasCA)
+}
+
+// Pins reports whether source-tls means pinned for the server at an address, before the options of the source apply.
+func (l *Logins) Pins(address string) bool {
+	host, _, _ := net.SplitHostPort(address) // "" is not on this machine
+	mode, permitted := l.TLS()
+	return mode.Mode(host, permitted) == wire.TLSPinned
 }
 
 // SourceAddress returns host:port of the source in the settings. It returns "" if there is none, or
@@ -67,6 +91,9 @@ func (l *Logins) LinkFor(address string) *Following {
 	now, running := &Following{Setting: setting, Source: l.SourceOf(setting)}, l.Following.Load()
 	if err != nil || address != now.Source.Addr() && running.Configured() && address == running.Source.Addr() {
 		return running
+	}
+	if host, _, err := net.SplitHostPort(address); err == nil { // only one of two servers may be on loopback
+		now.Source.TLS = l.modeAt(setting, host)
 	}
 	return now
 }

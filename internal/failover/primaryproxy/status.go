@@ -12,8 +12,10 @@ type Status struct {
 	// node forwards nothing.
 	Address string `json:"address"`
 	Target  string `json:"target,omitempty"`
-	// Networks is the setting primary-networks. It is missing if all clients may connect.
+	// Networks is the setting primary-networks. If it is missing, all clients may connect, unless Closed is set.
 	Networks string `json:"networks,omitempty"`
+	// Closed means that the port admits nobody, because it needs primary-networks.
+	Closed bool `json:"closed,omitempty"`
 	// Connections is the present number of forwarded connections, and Limit the highest possible one.
 	Connections int `json:"connections"`
 	Limit       int `json:"limit"`
@@ -62,7 +64,7 @@ func (c *counts) hold(took time.Duration, err error) {
 	}
 }
 
-// Status returns the status, without Address and Networks.
+// Status returns the status, without Address, Networks and Closed.
 func (f *Forwarder) Status() Status {
 	c := &f.counts
 	s := Status{

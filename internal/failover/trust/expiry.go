@@ -13,7 +13,7 @@ const expiryNotice = 14 * 24 * time.Hour
 // excuseExpiry returns the result of a verification, or nil for an expired certificate with the pinned key. With
 // source-tls=pinned, naming a CA must not give the link a date on which it stops.
 func (t *Verifier) excuseExpiry(address string, chain []*x509.Certificate, err error) error {
-	if !wire.Expired(err) || !t.pins {
+	if !wire.Expired(err) || !t.pins(address) {
 		return err
 	}
 	keys, unread := t.follow.Keys(address)

@@ -63,7 +63,7 @@ func TestLifeOfCertificate(t *testing.T) {
 			ca, issue := newCA(t)
 			_, stranger := newCA(t)
 			db1, trust := mysqlctl.Server{Name: "db1", Host: "db1", Port: 1}, trustFor(tc.link, formerCA)
-			trust.pins = tc.pins
+			trust.pins = func(string) bool { return tc.pins }
 			trust.servers = func() ([]mysqlctl.Server, error) { return []mysqlctl.Server{db1}, nil }
 			expect := func(chain []*x509.Certificate, link, manages, warns bool) {
 				t.Helper()
@@ -119,7 +119,8 @@ func TestExpiryAtUnmanagedSource(t *testing.T) {
 			ca, issue := newCA(t)
 			_, stranger := newCA(t)
 			trust := trustFor(wire.TLSVerifyCA, ca)
-			trust.pins, trust.servers = pins, func() ([]mysqlctl.Server, error) { return nil, nil }
+			trust.pins = func(string) bool { return pins }
+			trust.servers = func() ([]mysqlctl.Server, error) { return nil, nil }
 			expect := func(host string, chain []*x509.Certificate, trusted bool) {
 				t.Helper()
 				if err := shows(t, trust, host, dialer.Target{Purpose: dialer.Read}, chain); (err == nil) != trusted {

@@ -33,7 +33,7 @@ type Verifier struct {
 	link     func(address string) *logins.Following
 	sourceOf func(follow.Setting) config.Source
 	servers  func() ([]mysqlctl.Server, error)
-	pins     bool // the node has source-tls=pinned
+	pins     func(address string) bool // see logins.Logins.Pins
 
 	loaded     sync.Map // the last usable *tls.Config, by wire.TLSFiles
 	unverified sync.Map // by address, why a link would have refused a server at its last login
@@ -43,8 +43,7 @@ type Verifier struct {
 // New returns the Verifier of a node. servers returns the managed servers.
 func New(l *logins.Logins, servers func() ([]mysqlctl.Server, error)) *Verifier {
 	return &Verifier{
-		follow: l.Follow, link: l.LinkFor, sourceOf: l.SourceOf, servers: servers,
-		pins: l.Settings.Source.TLS == wire.TLSPinned,
+		follow: l.Follow, link: l.LinkFor, sourceOf: l.SourceOf, servers: servers, pins: l.Pins,
 	}
 }
 
@@ -110,7 +109,7 @@ func (t *Verifier) reading(address string, f *logins.Following) (dialer.Trust, e
 		if server.Name == "" { // otherwise, the logins of the managing account do that
 			t.noteEnd(address, out.Mode > wire.TLSPinned, chain, cfg.RootCAs)
 		}
-		renews := server.Name == "" && t.pins && out.Mode > wire.TLSPinned // excuseExpiry needs the last key
+		renews := server.Name == "" && t.pins(address) && out.Mode > wire.TLSPinned // excuseExpiry needs the last key
 		if out.Mode != wire.TLSPinned && !renews {
 			return nil
 		}
@@ -136,6 +135,7 @@ func (t *Verifier) asSource(address string, target dialer.Target, f *logins.Foll
 	}
 	setting := f.Setting
 	setting.CA = target.CA
+	setting.Host, _, _ = net.SplitHostPort(address) // the default of source-tls depends on the host
 	return t.sourceOf(setting)
 }
 

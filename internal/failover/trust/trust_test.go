@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/settings/variable"
 )
 
 // plainKeeper is a meta.Keeper for one goroutine.
@@ -38,6 +39,7 @@ func (k plainKeeper) ChangeSettings(_ context.Context, _ uint64, values map[stri
 func trustFor(mode wire.TLSMode, ca string) *Verifier {
 	src := config.Source{Host: "db1", Port: 1, TLS: mode, TLSFiles: wire.TLSFiles{CA: ca}}
 	l := &logins.Logins{Settings: &config.Config{Source: src}, Following: logins.NewCurrent()}
+	l.TLS = func() (variable.SourceTLS, bool) { return variable.SourceTLS(mode.String()), false }
 	l.Following.Replace(&logins.Following{Source: src})
 	c := &ownCluster{logins: l}
 	l.Follow = follow.NewStore(plainKeeper{values: map[string]json.RawMessage{}}, true, nil).In(c)

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/logins"
 	"kingbus/internal/failover/trust"
@@ -71,6 +72,15 @@ const SameVersion = "install the version of the other nodes on this node"
 
 // Run runs one Puller after another until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
+	// Whether a node has permissions becomes known with the identity, which is no change of the settings.
+	for !k.Stream.HasIdentity() {
+		if !notify.Pause(ctx, identityEvery) {
+			return nil
+		}
+	}
+	if f := k.Following.Load(); k.modeChanged(f) {
+		k.Begin(f.Setting)
+	}
 	revision := uint64(0) // the setting may have changed since Begin
 	for {
 		f := k.Following.Load()
@@ -86,7 +96,15 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// pull runs the Puller until the cluster's setting changes. Then it stores the new setting and its
+// identityEvery is how often a new node looks whether it knows its cluster. No node can follow the source earlier.
+const identityEvery = 20 * time.Millisecond
+
+// modeChanged reports whether source-tls or a permission has changed the TLS mode since f began.
+func (k *Keeper) modeChanged(f *logins.Following) bool {
+	return f.Configured() && k.Logins.SourceOf(f.Setting).TLS != f.Source.TLS
+}
+
+// pull runs the Puller until the cluster's setting or the TLS mode changes. Then it stores the new setting and its
 // revision in setting and revision. retry fires when f should be tried again.
 func (k *Keeper) pull(ctx context.Context, f *logins.Following, setting *follow.Setting, revision *uint64) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -127,7 +145,7 @@ func (k *Keeper) pull(ctx context.Context, f *logins.Following, setting *follow.
 		if err != nil {
 			k.Log.Error("this node cannot read the cluster's new setting of the source, and follows the old one",
 				"error", err, "next_step", SameVersion)
-		} else if next != *setting {
+		} else if next != *setting || k.modeChanged(f) {
 			*setting = next
 			break
 		}

@@ -72,6 +72,7 @@ type Progress struct {
 	Left         func() bool
 	Servers      func() []archive.Server
 	Protecting   func() uint16
+	AllowsPlain  func() bool
 }
 
 // Prepare creates the uploader if there is an archive, and begins the exchange of reports.
@@ -98,6 +99,7 @@ func (a *Archiver) prepareUploads(p Progress) {
 		Servers:      p.Servers,
 		Peers:        a.Peers,
 		Protecting:   p.Protecting,
+		AllowsPlain:  p.AllowsPlain,
 		Nodes:        enroll.Archived(a.Settings),
 		Log:          a.Log.With("part", "archive"),
 	})

@@ -23,6 +23,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/permission"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/stream"
 )
@@ -36,12 +37,6 @@ type Networks struct {
 func (w *Networks) Allow(networks string) {
 	list, _ := input.ParseNetworks(networks) // package variable has checked them
 	w.list.Store(&list)
-}
-
-// allows implements primaryproxy.Config.Allowed.
-func (w *Networks) allows(client netip.Addr) bool {
-	list := *w.list.Load()
-	return len(list) == 0 || list.Contains(client)
 }
 
 // Config has what a Port needs.
@@ -60,6 +55,7 @@ type Config struct {
 	Admission    *Admission
 	Applications *Applications
 	Networks     *Networks
+	Permissions  *permission.Store
 	Route        *lookup.Route
 	Requests     *meta.Requests
 	Reports      *meta.Reports
@@ -95,7 +91,7 @@ func (p *Port) Open(l net.Listener) {
 	log := p.Log.With("part", "primary")
 	log.Info("forwarding connections of applications to the source", "address", l.Addr().String())
 	f := primaryproxy.New(primaryproxy.Config{
-		Allowed:  p.Networks.allows,
+		Allowed:  p.allows,
 		Log:      log,
 		Login:    p.Uplink.LoginAt,
 		NoTarget: p.noPrimary,
@@ -108,6 +104,26 @@ func (p *Port) Open(l net.Listener) {
 	meta.Handle(p.Requests, requestDrain, p.drainer.Answer)
 	p.notePort() // the forwarder must not have a target yet
 	p.answerConnections()
+}
+
+// Exposed reports whether the port is open, and other machines can reach it.
+func (p *Port) Exposed() bool {
+	return p.listener != nil && !p.listener.Addr().(*net.TCPAddr).IP.IsLoopback()
+}
+
+// closed reports whether the port admits nobody, because primary-networks is missing. A node that does not know its
+// cluster yet has no source either, and tells its clients to try another node.
+func (p *Port) closed() bool {
+	return len(*p.Networks.list.Load()) == 0 && p.Exposed() && p.Stream.HasIdentity() &&
+		!p.Permissions.Allows(permission.Port)
+}
+
+// allows implements primaryproxy.Config.Allowed.
+func (p *Port) allows(client netip.Addr) bool {
+	if list := *p.Networks.list.Load(); len(list) > 0 {
+		return list.Contains(client)
+	}
+	return !p.closed()
 }
 
 // Serve forwards the connections of an open port until ctx ends, and closes its listener.
@@ -217,6 +233,7 @@ func (p *Port) Status() *primaryproxy.Status {
 	}
 	s := p.forwarder.Status()
 	s.Address, s.Networks = p.listener.Addr().String(), p.Networks.list.Load().String()
+	s.Closed = p.closed()
 	return &s
 }
 

@@ -79,8 +79,9 @@ type Source struct {
 	Password   Secret
 	// PasswordCommand is a program with its arguments that prints the password for each login.
 	PasswordCommand string
-	TLS             wire.TLSMode
-	TLSFiles        wire.TLSFiles
+	// TLS is what the node's own source-tls means for Host. The cluster can override it: see logins.SourceOf.
+	TLS      wire.TLSMode
+	TLSFiles wire.TLSFiles
 	// Compression has the algorithms that the connection may use.
 	Compression wire.Algorithms
 	ZstdLevel   int

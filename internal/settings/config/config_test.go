@@ -69,6 +69,7 @@ var samples = map[string]string{
 	"admin":                           "https://h:8307",
 	"source":                          "mysql://u@h:3",
 	"source-tls":                      "verify-identity",
+	"archive-unencrypted":             "true",
 	"source-tls-ca":                   "a",
 	"source-tls-cert":                 "b",
 	"source-tls-key":                  "c",
@@ -555,7 +556,7 @@ func TestDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c.MySQLListen != "127.0.0.1:3307" || c.Admin.Listen != "127.0.0.1:8307" || c.Source.TLS != wire.TLSPreferred ||
+	if c.MySQLListen != "127.0.0.1:3307" || c.Admin.Listen != "127.0.0.1:8307" || c.Source.TLS != wire.TLSPinned ||
 		c.DiskReserve != 64<<20 || c.ShutdownTimeout != 10*time.Second || c.LogFormat != "text" ||
 		c.Source.Addr() != "" {
 		t.Errorf("got %+v", c)

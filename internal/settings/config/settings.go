@@ -90,7 +90,8 @@ func nodeSettings() []Setting {
 		{
 			Key: "primary-listen", Value: "ADDR",
 			Help: "address for applications: kingbus forwards their connections to the MySQL server that is the " +
-				"current source; if not given, this is disabled",
+				"current source; if not given, this is disabled. An address other than loopback needs " +
+				"--primary-networks",
 			set: input.Optional(input.AddressField(func(c *Config) *string { return &c.PrimaryListen })),
 		},
 		{
@@ -291,17 +292,6 @@ func sourceSettings() []Setting {
 
 func sourceTLSSettings() []Setting {
 	return []Setting{
-		{
-			Key: "source-tls", Value: "MODE", Default: "preferred",
-			Help: "disabled, preferred, required, pinned, verify-ca or verify-identity. \"preferred\" uses TLS if " +
-				"the source supports it; only the last three detect a server that impersonates the source. " +
-				"\"pinned\" needs no CA certificate: the cluster remembers the public key of the first " +
-				"certificate, and refuses another one until `kingbus source change --accept-key` accepts it",
-			set: func(c *Config, text string) (err error) {
-				c.Source.TLS, err = wire.ParseTLSMode(text)
-				return err
-			},
-		},
 		{
 			Key: "source-tls-ca", Value: "FILE",
 			Help: "CA certificates (PEM) that may sign the source's certificate",

@@ -16,6 +16,9 @@ import (
 // the user's own variables. That release also added the URLs for notifications.
 const spellingsSince = 9
 
+// sourceTLS is a setting of the nodes that is much older than its variable.
+const sourceTLS = "source-tls"
+
 // novelty is something in a node's settings with which the releases before a data format do not start.
 type novelty struct {
 	since uint16
@@ -45,6 +48,8 @@ func (c *Config) readUpgrade(environ []string, file *settingsFile) error {
 		case origin == OriginDefault:
 		case valueSince(s.Key, c.texts[s.Key]) > spellingsSince:
 			add(valueSince(s.Key, c.texts[s.Key]), "the value of "+s.Key+" ("+origin+")")
+		case s.Key == sourceTLS && !c.Variables.SourceTLS.Named():
+			add(formats.Permissions, "the value auto of "+s.Key+" ("+origin+")")
 		case since > 0:
 			add(since, s.Key+" ("+origin+")")
 		case olderText(s, c.texts[s.Key]) != "":
@@ -74,7 +79,7 @@ func Since(key string) uint16 {
 		return spellingsSince
 	}
 	for _, v := range formats.Variables() {
-		if v.Key() == key && v.Since >= spellingsSince {
+		if v.Key() == key && v.Since >= spellingsSince && key != sourceTLS {
 			return v.Since
 		}
 	}

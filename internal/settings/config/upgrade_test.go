@@ -60,3 +60,22 @@ func TestNewerForms(t *testing.T) {
 		}
 	}
 }
+
+// TestNewerDoors: 0.9.0 starts with each mode of source-tls but auto, and not with archive-unencrypted.
+func TestNewerDoors(t *testing.T) {
+	for setting, want := range map[string]string{
+		"source-tls=pinned":        "",
+		"source-tls=VERIFY_CA":     "",
+		"source-tls=auto":          "the value auto of source-tls (--source-tls)",
+		"archive-unencrypted=true": "archive-unencrypted (--archive-unencrypted)",
+	} {
+		key, value, _ := strings.Cut(setting, "=")
+		c, err := Load(Input{Flags: map[string]string{key: value}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(c.Newer(11), ", "); got != want || c.Newer(12) != nil {
+			t.Errorf("%s: got %q and %q, want %q and nothing", setting, got, c.Newer(12), want)
+		}
+	}
+}

@@ -12,7 +12,8 @@ func networks() []Definition {
 		Setting: Setting{
 			Key: "primary-networks", Value: "NETWORKS", Before: "admin-listen",
 			Help: "addresses and networks whose clients may connect to --primary-listen, like " +
-				"10.0.1.0/24,10.0.2.7; if not given, all. A change does not close open connections",
+				"10.0.1.0/24,10.0.2.7, or 0.0.0.0/0,::/0 for all. Unless the port is on loopback, it admits nobody " +
+				"without this setting. A change does not close open connections",
 			Set: func(v *Values, text string) error {
 				list, err := input.ParseNetworks(text)
 				v.PrimaryNetworks = list.String()

@@ -63,8 +63,12 @@ type Values struct {
 	LoopbackClients string
 	// LeaderPlacement is PlacementOff or PlacementNearSource.
 	LeaderPlacement string
-	// PrimaryNetworks are the clients that primary-listen admits, for input.ParseNetworks. "" admits all.
+	// PrimaryNetworks are the clients that primary-listen admits, for input.ParseNetworks. "" is not set.
 	PrimaryNetworks string
+	// SourceTLS says how MySQL servers must prove who they are.
+	SourceTLS SourceTLS
+	// ArchiveUnencrypted allows a new archive without a key.
+	ArchiveUnencrypted bool
 }
 
 // What kingbus does by itself when the source is lost.
@@ -112,7 +116,7 @@ const (
 // Definitions returns all variables.
 func Definitions() []Definition {
 	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), steering(),
-		rejoin(), sourceSyncs(), placement(), reads(), networks(), loopback(), hiddenStatements())
+		rejoin(), sourceSyncs(), placement(), reads(), networks(), loopback(), hiddenStatements(), plainText())
 }
 
 // retention returns the variables that define which binlog files are removed.

@@ -62,6 +62,8 @@ func set() (map[string]sql.Value, Values) {
 			"kingbus_hidden_statement_tables":             sql.String("ops.beat"),
 			"kingbus_inject_empty":                        sql.Bool(true),
 			"kingbus_loopback_clients":                    sql.String("keep"),
+			"kingbus_source_tls":                          sql.String("required"),
+			"kingbus_archive_unencrypted":                 sql.Bool(true),
 			"kingbus_rejoin":                              sql.String("clean"),
 			"kingbus_source_syncs":                        sql.String("innodb"),
 			"kingbus_primary_networks":                    sql.String("10.0.1.0/24"),
@@ -92,6 +94,7 @@ func set() (map[string]sql.Value, Values) {
 			FailoverAfterCrash: true,
 			Failover:           FailoverAuto, ReadsFrom: "db2:3306",
 			PrimaryNetworks: "10.0.1.0/24", SourceSyncs: SyncsInnoDB,
+			SourceTLS: "required", ArchiveUnencrypted: true,
 		}
 }
 

@@ -84,3 +84,20 @@ a higher one may find no room. The ConfigMap remembers it while the StatefulSet 
 {{- dig "data" "cpu-request" "500m" (lookup "v1" "ConfigMap" .Release.Namespace .Release.Name) }}
 {{- end }}
 {{- end }}
+
+{{- /* A new port admits nobody without primary-networks. A release that has a port already keeps it as it is. */ -}}
+{{- define "kingbus.checkNetworks" -}}
+{{- $settings := .Values.settings | default dict }}
+{{- $listen := include "kingbus.primaryListen" . | default (index $settings "primary-listen") | default "" | toString }}
+{{- $new := and $listen (not (regexMatch `^(127\.|localhost:|\[::1\]:)` $listen)) }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- range .spec.template.spec.containers }}
+{{- range .env }}
+{{- $new = and $new (ne .name "KINGBUS_PRIMARY_LISTEN") }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and $new (not (index $settings "primary-networks")) }}
+{{- fail "the port for applications needs their networks: add --set settings.primary-networks=10.0.1.0/24, or to admit everybody --set 'settings.primary-networks={0.0.0.0/0,::/0}'. Nothing was changed" }}
+{{- end }}
+{{- end }}

@@ -1,4 +1,5 @@
 {{- include "kingbus.checkStorage" . }}
+{{- include "kingbus.checkNetworks" . }}
 {{- include "kingbus.checkPods" . -}}
 # initial-cluster has no effect once the cluster exists, so a change restarts no pod.
 apiVersion: v1

@@ -135,6 +135,8 @@ func serverChanges() []Change {
 		{Command: "config set rejoin=off", Needs: 7},
 		{Command: "config set loopback-clients=avoid", Needs: 9},
 		{Command: "config set primary-networks=0.0.0.0/0,::/0", Needs: 8},
+		{Command: "config set source-tls=preferred", Needs: 12},
+		{Command: "config set archive-unencrypted=true", Needs: 12},
 		{Command: "config set inject-empty=true", Needs: 9},
 		{Command: "config set source-syncs=innodb", Needs: 10},
 		{Command: "config set hidden-statement-tables=ops.beat", Needs: 9},

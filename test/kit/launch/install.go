@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/variable"
 )
 
 // Machine is a node that Install sets up. Its host is that of Peer.
@@ -27,6 +28,9 @@ type Machine struct {
 // caller must stop the started nodes, even after an error.
 func Install(machines []Machine, initFlags ...string) error {
 	first := machines[0]
+	if host, _, _ := net.SplitHostPort(first.Primary); first.Primary != "" && !variable.IsLoopback(host) {
+		initFlags = append([]string{"--primary-networks=all"}, initFlags...)
+	}
 	if err := first.install("", append([]string{"init"}, initFlags...)...); err != nil {
 		return err
 	}

@@ -65,3 +65,15 @@ func Tail(log string, n int) string {
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
+
+// PlainArchive returns the variable that lets a node with these arguments write an archive without a key, or nil if
+// the node does not need it. Earlier releases refuse that variable.
+func PlainArchive(args []string) []string {
+	has := func(flag string) bool {
+		return slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg+"=", flag+"=") })
+	}
+	if !has("--archive") || has("--archive-identity-file") || has("--archive-recipient") {
+		return nil
+	}
+	return []string{"KINGBUS_ARCHIVE_UNENCRYPTED=true"}
+}

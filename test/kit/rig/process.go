@@ -44,6 +44,8 @@ type Process struct {
 
 	Proc   *child.Process // nil: not started, or ended by the test
 	Frozen bool
+	// Defaults means that the node gets no setting but those of the test: see openDoors.
+	Defaults bool
 
 	watched atomic.Pointer[child.Process] // Proc, while its end is a failure of the test
 }
@@ -110,6 +112,19 @@ func newProcess(t *testing.T, dir, name string) *Process {
 	return p
 }
 
+// openDoors returns the variables that ask for a plain archive and, on a Host, for a plain link and an open port.
+// Most tests are not about these, and their own flags override them.
+func (p *Process) openDoors() []string {
+	if p.Defaults || p.Release != "" || p.Config != "" {
+		return nil
+	}
+	env := launch.PlainArchive(p.Args)
+	if p.Host != nil {
+		env = append(env, "KINGBUS_SOURCE_TLS=preferred", "KINGBUS_PRIMARY_NETWORKS=0.0.0.0/0,::/0")
+	}
+	return env
+}
+
 // Start starts the process, and waits until it accepts connections and signals, or has ended. The node may
 // still lack a leader and a source then.
 func (p *Process) Start() {
@@ -120,7 +135,8 @@ func (p *Process) Start() {
 		before = info.Size()
 	}
 	p.Proc, err = launch.Start(launch.Node{
-		Binary: cmp.Or(p.Release, program(p.T)), Args: p.Args, Env: p.Env, Log: p.Log, Through: p.Host.Through(),
+		Binary: cmp.Or(p.Release, program(p.T)), Args: p.Args, Env: append(p.openDoors(), p.Env...), Log: p.Log,
+		Through: p.Host.Through(),
 	})
 	if err != nil {
 		p.T.Fatal(err)

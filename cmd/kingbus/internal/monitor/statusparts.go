@@ -30,7 +30,14 @@ func printPort(rows codedRows, s primaryproxy.Status) {
 	if s.Networks != "" {
 		clients = cli.Printable(s.Networks)
 	}
+	if s.Closed {
+		clients = "nobody"
+	}
 	summary("applications", "%s %s; open to %s", cli.Printable(s.Address), state, clients)
+	if s.Closed {
+		fault("  CLOSED", "name the networks of your applications with "+
+			"`kingbus config set primary-networks=NETWORKS`, like 10.0.1.0/24. To admit everybody, give 0.0.0.0/0,::/0")
+	}
 	var refused []string
 	for _, reason := range slices.Sorted(maps.Keys(s.Refused)) {
 		if n := s.Refused[reason]; n > 0 {

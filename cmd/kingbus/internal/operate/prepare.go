@@ -8,12 +8,15 @@ import (
 	"io/fs"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/admin/api"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/prepare"
@@ -21,6 +24,8 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/password"
+	"kingbus/internal/settings/permission"
+	"kingbus/internal/settings/variable"
 )
 
 // managingUser is the default name of kingbus's account at the MySQL servers.
@@ -162,6 +167,8 @@ func (r *preparation) setUp(ctx context.Context, ask func() (*cli.Client, error)
 		if err := r.useSettings(c.Local); err != nil {
 			return err
 		}
+		mode := r.tlsMode(ctx, c)
+		r.opts.Plaintext, r.opts.Pinned = mode == wire.TLSDisabled, mode == wire.TLSPinned
 	}
 	if err := r.readAccountPassword(); err != nil {
 		return err
@@ -182,10 +189,24 @@ func (r *preparation) setUp(ctx context.Context, ask func() (*cli.Client, error)
 	return err
 }
 
+// tlsMode returns what source-tls means for the source. If no node tells, the settings of this machine decide.
+func (r *preparation) tlsMode(ctx context.Context, c *cli.Client) wire.TLSMode {
+	chosen := c.Local.Variables.SourceTLS
+	st, err := api.OpGetStatus.Call(ctx, c.Client)
+	permitted := err == nil && (st.Cluster.Format < formats.Permissions || slices.ContainsFunc(st.Defaults,
+		func(d permission.Default) bool { return d.Kind == permission.Link && d.Permitted }))
+	shown, _ := api.OpListVariables.Call(ctx, c.Client) // an older node lacks the variable
+	for _, v := range shown {
+		if v.Setting == "source-tls" {
+			chosen = variable.SourceTLS(v.Value)
+		}
+	}
+	return chosen.Mode(r.opts.Servers[0].Host, permitted)
+}
+
 // useSettings takes what it needs from the settings of the node on this machine.
 func (r *preparation) useSettings(cfg *config.Config) error {
 	r.opts.PasswordFile = cmp.Or(r.opts.PasswordFile, besideToken(cfg, keys.MySQLPasswordFile))
-	r.opts.Plaintext, r.opts.Pinned = cfg.Source.TLS == wire.TLSDisabled, cfg.Source.TLS == wire.TLSPinned
 	r.opts.LinkUser = cfg.Source.User
 	r.encrypted = cfg.DataKey.Given()
 	r.peerSecret, _ = cfg.ReadPeerSecret() // a user who may not read it gets a random password

@@ -167,7 +167,8 @@ func (m *newMachine) plan(from config.Archive, found disaster.Archived) (*NewMac
 	if !report.Known { // as init chooses them
 		settings["retain-size"], settings["leader-placement"] = enroll.RetainSize(free), variable.PlacementNearSource
 	}
-	if !report.Known || slices.Contains(old.Lost, "source-tls") {
+	// init encrypts its archive. For an archive without a key, the permissions of the cluster decide.
+	if !report.Known && from.IdentityFile != "" || slices.Contains(old.Lost, "source-tls") {
 		settings["source-tls"] = "pinned"
 	}
 	maps.Copy(settings, old.Settings)

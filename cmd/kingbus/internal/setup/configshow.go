@@ -83,6 +83,7 @@ func shownSettings(ctx context.Context, c *cli.Client) ([]ShownSetting, error) {
 
 func mergeSettings(variables []variable.Shown, given []config.Given, source api.Followed) []ShownSetting {
 	var list []ShownSetting
+	overrides := sourceOverrides(source, given)
 	for _, v := range variables {
 		s := ShownSetting{Shown: v, Origin: originNode, Dynamic: true}
 		if i := slices.IndexFunc(given, func(g config.Given) bool { return g.Key == v.Setting }); i >= 0 {
@@ -92,9 +93,11 @@ func mergeSettings(variables []variable.Shown, given []config.Given, source api.
 		if v.Set {
 			s.Origin = originCluster
 		}
+		if value, has := overrides[v.Setting]; has {
+			s.Value, s.Set, s.Origin = value, true, originCluster
+		}
 		list = append(list, s)
 	}
-	overrides := sourceOverrides(source, given)
 	for _, g := range given {
 		s := ShownSetting{Origin: g.Origin, typed: g.Value}
 		s.Name, s.Setting, s.Value, s.Own = g.Key, g.Key, g.Value, g.Value

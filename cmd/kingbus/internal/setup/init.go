@@ -80,8 +80,8 @@ func initCommand(p cli.Process) *cobra.Command {
 	f.String("failover-limit", "", "largest `NUMBER` of automatic failovers in an hour (default: 1)")
 	f.String("rejoin", "", "`MODE` for a former source that returns: off, clean, rewind or rebuild (default: off)")
 	f.Bool("inject-empty", false, "commit an empty transaction at the source for each harmless errant transaction")
-	f.String("primary-networks", "", "`NETWORKS` that may connect to --primary-listen, like 10.0.1.0/24, or all "+
-		"(default: all; --production asks)")
+	f.String("primary-networks", "", "`NETWORKS` that may connect to --primary-listen, like 10.0.1.0/24, or all; "+
+		"a port on an address other than loopback needs them")
 	f.String("retain-size", "", "`SIZE` of the binlog to keep (default: half of the free disk space)")
 	f.String("retain-age", "", "`DURATION` for which to keep the binlog (default: no limit)")
 	f.String("notify-url-file", "", "`FILE` with the URL of a webhook for notifications; all nodes get a copy")
@@ -200,11 +200,12 @@ func (in *initializer) common() (map[string]string, error) {
 			"or s3://BUCKET/PREFIX?region=NAME")
 	}
 	if in.asksForNetworks() && strings.Trim(input.Unquote(settings["primary-networks"]), ", ") == "" {
-		return nil, cli.UsageError("--production needs --primary-networks: the networks of your applications, like " +
-			"10.0.1.0/24, or all. MySQL sees each client as coming from a node, so its accounts keep no host out")
+		return nil, cli.UsageError("the port for applications needs --primary-networks: the networks of your " +
+			"applications, like 10.0.1.0/24, or all. MySQL sees each client as coming from a node, so its accounts " +
+			"keep no host out")
 	}
 	if input.Word(settings["primary-networks"]) == allNetworks {
-		delete(settings, "primary-networks")
+		settings["primary-networks"] = "0.0.0.0/0,::/0"
 	}
 	if settings["inject-empty"] == "false" {
 		delete(settings, "inject-empty")

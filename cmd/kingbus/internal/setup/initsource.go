@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,6 +46,10 @@ func (in *initializer) checkSource(ctx context.Context, cfg *config.Config) erro
 	d := dialer.Dialer{Policy: firstUse(cfg.Source, func(key string) { change.AcceptKey = &key })}
 	defer d.Close()
 	conn, err := d.Dial(ctx, wire.ClientConfig{Address: src.Addr(), User: src.User, Password: []byte(password)})
+	if errors.Is(err, wire.ErrTLSRequired) {
+		err = fmt.Errorf("%w. Give the source a certificate: see docs/security.md. Or, to let the password and the "+
+			"rows cross the network unprotected, add --source-tls=preferred", err)
+	}
 	if err != nil {
 		return fmt.Errorf("log in to the source with --source-tls=%s: %w", cfg.Source.TLS, err)
 	}

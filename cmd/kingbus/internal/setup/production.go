@@ -13,6 +13,7 @@ import (
 	"kingbus/internal/admin/enroll"
 	"kingbus/internal/base/input"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/variable"
 )
 
 // allNetworks is the value of --primary-networks that admits everybody.
@@ -48,7 +49,9 @@ func (in *initializer) choose() error {
 
 // asksForNetworks reports whether the operator has to say who may use the port for applications.
 func (in *initializer) asksForNetworks() bool {
-	return in.production && len(in.FlagTexts("primary-listen")) > 0
+	listen := in.FlagTexts("primary-listen")["primary-listen"]
+	host, _, _ := input.Address(listen) // Local reports the error
+	return listen != "" && (in.production || !variable.IsLoopback(host))
 }
 
 func networksAnswer(answer string) (string, error) {

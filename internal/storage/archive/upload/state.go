@@ -37,6 +37,7 @@ func publicSettings() []string {
 		formats.DistrustKey,
 		formats.LoopbackKey,
 		formats.UnloggedPasswordsKey,
+		formats.PermissionsKey,
 	}
 }
 

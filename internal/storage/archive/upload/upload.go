@@ -64,6 +64,8 @@ type Config struct {
 	Peers func() []Peer
 	// Protecting is formats.Protecting for the protections whose use the settings do not show. It may be nil.
 	Protecting func() uint16
+	// AllowsPlain reports whether a new archive may lack a key. If it is nil, it may.
+	AllowsPlain func() bool
 	// Nodes is archive.Saved.Nodes.
 	Nodes map[string]string
 	// Hold is that of the stream's retention. It may be nil.

@@ -20,7 +20,7 @@ kingbus_init_options: [] # flags for init, such as --reads
 kingbus_archive_gid: 2500
 kingbus_bind_address: 0.0.0.0 # for a server that listens only on a loopback address
 
-kingbus_settings: {} # for `kingbus config set`
+kingbus_settings: {} # for `kingbus config set`; a new cluster needs primary-networks
 kingbus_accept: [] # for `kingbus finding accept`
 kingbus_environment: {} # for the nodes and the backups, such as AWS_ACCESS_KEY_ID
 kingbus_notify_url: ""

@@ -51,7 +51,7 @@
 - name: Begin the cluster
   ansible.builtin.command: >-
     kingbus init --production --archive {{ kingbus_archive | quote }}
-    --primary-networks {{ [networks or 'all'] | flatten | join(',') | quote }}
+    --primary-networks {{ [networks] | flatten | join(',') | quote }}
     {{ kb_node_flags }} {{ kingbus_init_options | map('quote') | join(' ') }} --json
   vars:
     networks: "{{ ({} | combine(kingbus_settings))['primary-networks'] | default('') }}"

@@ -26,6 +26,22 @@
     setups: "{{ outputs | map('from_json') | flatten | map(attribute='setup', default='done') | list }}"
   run_once: true
 
+- name: Refuse to begin a cluster whose port would admit nobody
+  ansible.builtin.fail:
+    msg: >-
+      A new cluster needs the networks of your applications, like kingbus_settings: {primary-networks: 10.0.1.0/24}.
+      To admit everybody, give [0.0.0.0/0, "::/0"]. Nothing was changed.
+  when:
+    - kb_may_begin | default(false) and setups | reject('eq', 'none') | list | length == 0
+    - ({} | combine(settings))['primary-networks'] | default('', true) == ''
+    - ('--primary-networks' not in options | join(' '))
+  vars:
+    settings: "{{ hostvars[kb_nodes[0]].kingbus_settings | default(kingbus_settings) }}"
+    options: "{{ hostvars[kb_nodes[0]].kingbus_init_options | default(kingbus_init_options) }}"
+    outputs: "{{ ansible_play_hosts | map('extract', hostvars, ['kb_instances', 'stdout']) | select | list }}"
+    setups: "{{ outputs | map('from_json') | flatten | map(attribute='setup', default='done') | list }}"
+  run_once: true
+
 - name: Install kingbus where it is missing
   ansible.builtin.include_tasks: install.yml
   when: kb_instances.stdout in ['', '[]']
