@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/wait"
 )
 
@@ -62,6 +63,26 @@ func TestUserCommands(t *testing.T) {
 			t.Errorf("locked on %s, and logged in", m.name)
 		}
 		m.want(0, []string{"account u@localhost dropped"}, "user", "drop", "u@localhost")
+	}
+
+	// A new account needs TLS. Dropping it on one node ends its sessions on all.
+	n1.want(0, []string{"must use TLS"}, "user", "add", "tool", "--password-file", password)
+	n1.want(0, []string{"only with TLS"}, "user", "list")
+	var sessions []*wire.Client
+	for _, m := range []*member{n1, n2} {
+		c, err := m.login("tool")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		sessions = append(sessions, c)
+	}
+	n1.want(0, []string{"dropped"}, "user", "drop", "tool")
+	for _, c := range sessions {
+		wait.For(t, "the end of a session", func() error {
+			_, err := c.Exec(t.Context(), "DO 1")
+			return wait.That(err != nil, "it goes on")
+		})
 	}
 
 	// Without a majority, no change is possible, but logins still work.

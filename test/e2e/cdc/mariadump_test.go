@@ -45,7 +45,7 @@ func TestMariaDumpThroughKingbus(t *testing.T) {
 			p.Await("it follows the source", func(s api.Status) bool {
 				return s.Source.Connected && s.Source.ServerID == src.ServerID
 			})
-			if out, err := p.Run("user", "add", rig.LegacyUser, "--native",
+			if out, err := p.Run("user", "add", rig.LegacyUser, "--native", "--require-tls=false",
 				"--privileges", "select,reload,lock tables,replication client",
 				"--password-file", filepath.Join(dir, "kingbus.password")); err != nil {
 				t.Fatalf("%v: %s", err, out)
