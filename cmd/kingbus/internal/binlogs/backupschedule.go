@@ -29,6 +29,8 @@ type schedule struct {
 	from, replace                       []string
 	passwordFile, environmentFile       string
 	compare, now, noEnable, unencrypted bool
+	// compareIfNew means that --compare was not given. A new schedule then compares if it can.
+	compareIfNew bool
 
 	// root precedes all paths, and mysql owns the secrets of the service.
 	root      string
@@ -62,7 +64,8 @@ command as root on each database machine. The machines agree on one backup each 
 
 It takes the archive and its key from the node on this machine. It copies the key and the password
 of the backup's account into /etc/kingbus-backup, writes the settings of the service there, lets
-the service write into an archive directory, and enables the timer.
+the service write into an archive directory, and enables the timer. A new timer also compares the
+rows of each replica with the source: once a week, and after each backup the suspect tables.
 
 You can repeat the command. It adds missing files, and warns of those that differ from what you
 gave it. It changes these only if --replace names them, and keeps the former file as FILE~. In
@@ -73,7 +76,7 @@ func backupScheduleCommand(p cli.Process) *cobra.Command {
 		Use:   "schedule",
 		Short: "Set up the nightly backup and the weekly comparison on this machine",
 		Long:  backupScheduleHelp,
-		Example: `  kingbus backup schedule --from r1,db1 --password-file backup.pw --compare --now
+		Example: `  kingbus backup schedule --from r1,db1 --password-file backup.pw --now
   kingbus backup schedule --from r2,db1 --replace from`,
 		Args: cobra.NoArgs,
 	}
@@ -82,7 +85,8 @@ func backupScheduleCommand(p cli.Process) *cobra.Command {
 	flags.StringSliceVar(&s.from, "from", nil, "`HOST[:PORT]` of all servers, with commas")
 	flags.StringVar(&s.passwordFile, "password-file", "", "`FILE` with the password of "+cli.BackupUser+
 		", \"-\" for standard input; default: keep the stored one, or ask")
-	flags.BoolVar(&s.compare, "compare", false, "also compare the rows of each replica with the source once a week")
+	flags.BoolVar(&s.compare, "compare", false, "also compare the rows of each replica with the source once a week; "+
+		"default: yes for a new timer on a machine with a node, unless you give --compare=false")
 	flags.BoolVar(&s.now, "now", false, "make and test a backup at once, and wait for it")
 	flags.StringSliceVar(&s.replace, "replace", nil, "change these `PARTS` if they differ: "+
 		strings.Join(scheduleParts, ", "))
@@ -93,6 +97,7 @@ func backupScheduleCommand(p cli.Process) *cobra.Command {
 	dry, out, load := cli.DryRunFlag(cmd), cli.JSONFlag(cmd, p), backupArchiveFlags(cmd, p)
 	cli.StrictFlag(cmd, "there are warnings, or if --dry-run finds something to change")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		s.compareIfNew = !flags.Changed("compare")
 		if err := s.checkFlags(); err != nil {
 			return err
 		}
@@ -167,6 +172,10 @@ func (s *schedule) planUnits(ctx context.Context) error {
 		})
 	}
 	const loaded, enabled = "LoadState=loaded", "UnitFileState=enabled"
+	hasNode := has("kingbus.service", enabled) || has("kingbus.service", "ActiveState=active")
+	if s.compareIfNew { // an existing timer keeps what its operator has chosen
+		s.compare = hasNode && has(compareService, loaded) && !has(backupTimer, enabled)
+	}
 	units := []string{backupService, backupTimer}
 	if s.compare {
 		units = append(units, compareService)
@@ -180,7 +189,7 @@ func (s *schedule) planUnits(ctx context.Context) error {
 		}
 	}
 	if s.compare && !has(compareService, enabled) && !s.noEnable {
-		if !has("kingbus.service", enabled) && !has("kingbus.service", "ActiveState=active") {
+		if !hasNode {
 			return errors.New("a comparison needs the node kingbus.service on this machine. Leave out --compare: it " +
 				"is enough if one machine has it")
 		}

@@ -126,6 +126,27 @@ func TestScheduleBucket(t *testing.T) {
 	}
 }
 
+// TestScheduleComparesByDefault: only a new timer gets the comparison unasked, and only where it can run.
+func TestScheduleComparesByDefault(t *testing.T) {
+	for name, c := range map[string]struct {
+		enabled   []string
+		flagGiven bool
+		want      bool
+	}{
+		"a new timer":       {enabled: []string{"kingbus.service"}, want: true},
+		"--compare=false":   {enabled: []string{"kingbus.service"}, flagGiven: true},
+		"an existing timer": {enabled: []string{"kingbus.service", backupTimer}},
+		"no node":           {},
+	} {
+		x := newScheduling(t, "file:///srv/archive")
+		x.enabled = c.enabled
+		r, out, err := x.run(schedule{from: []string{"r1"}, passwordFile: "-", compareIfNew: !c.flagGiven}, false)
+		if err != nil || len(r.Warnings) > 0 || slices.Contains(x.enabled, compareService) != c.want {
+			t.Errorf("%s: %v, and %s are enabled\n%s", name, err, x.enabled, out)
+		}
+	}
+}
+
 // TestScheduleExistingSite has the files of the playbook of 0.8.0, with an operator's own lines.
 func TestScheduleExistingSite(t *testing.T) {
 	x := newScheduling(t, "file:///srv/archive")

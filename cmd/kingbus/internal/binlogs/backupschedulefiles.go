@@ -186,8 +186,11 @@ func (s *schedule) planPassword() error {
 	if warning != "" {
 		s.warn("%s", warning)
 	}
-	if s.compare && strings.Contains(password, "\n") { // its unit passes the file as standard input
-		return cli.UsageError("--compare needs a password without a line break")
+	if strings.Contains(password, "\n") { // the unit of the comparison passes the file as standard input
+		if s.compare {
+			return cli.UsageError("--compare needs a password without a line break")
+		}
+		s.compareIfNew = false
 	}
 	return s.planSecret(schedulePassword, password, "password", "password", func(text string) string {
 		password, _ := textfile.Password(text, "")
