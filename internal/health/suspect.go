@@ -62,8 +62,7 @@ func OfMissing(r distrust.Record, name string, source bool) Finding {
 	f := Finding{
 		ID: MissingTables, Server: name, Detail: r.ID, Acceptable: true, Goals: []Goal{Failover, Recovery},
 		Text: "it has caught up, but lacks objects of the source: " + r.Text,
-		Next: "an import with sql_log_bin = 0 can cause that. `" + CompareCommand(name) + "` shows all differences, " +
-			"and how to go on. If that is intended, run `",
+		Next: missingAdvice(name) + ". If that is intended, run `",
 	}
 	if source {
 		f.Text, f.Goals = "it has lacked objects of the former source: "+r.Text, []Goal{NoLoss}

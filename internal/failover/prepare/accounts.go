@@ -58,6 +58,7 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 	}
 	if !p.followsOnly(s) {
 		own.global += ", REFERENCES" // shows the definitions of tables, but not their rows
+		own.global += ", " + s.ObjectGrants()
 	}
 	if p.grantsRewind(s) {
 		own.global += ", " + s.RewindGrants()
@@ -168,7 +169,8 @@ func (p *Plan) lookAtAccounts(ctx context.Context, s *server) error {
 		if err != nil {
 			return err
 		}
-		onlyCompares := a.User == p.opts.Backup.User && a.global == instance.CompareGrants
+		onlyCompares := a.User == p.opts.Backup.User && a.global == instance.CompareGrants ||
+			exists && a.User == p.opts.Account.User && a.table == "" && strings.Contains(s.ObjectGrants(), a.global)
 		p.needsAccounts = p.needsAccounts || len(statements) > 0 && !onlyCompares
 		s.accounts = append(s.accounts, statements...)
 	}
@@ -292,7 +294,10 @@ func (p *Plan) planAccounts() {
 		what += "; for rewinds, " + p.opts.Account.User + " may read and change all rows"
 	}
 	if !p.needsAccounts {
-		what = "let " + p.opts.Backup.User + " read all rows, for `kingbus server compare`"
+		what = "grant what comparisons need: " + p.opts.Account.User + " may list routines and triggers"
+		if p.opts.Backup.User != "" {
+			what += ", and " + p.opts.Backup.User + " may read all rows"
+		}
 		before := len(p.Steps)
 		defer func() { p.optional = len(p.Steps) - before }()
 	}

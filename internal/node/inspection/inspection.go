@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/logins"
 	"kingbus/internal/failover/mysqlctl"
@@ -127,7 +128,7 @@ func (in *Inspector) inspectServers(ctx context.Context, f *logins.Following) (s
 		return in.inspectUnmanaged(ctx, f)
 	}
 	list, err := in.Fleet.List(ctx)
-	in.addMissingTables(ctx, current, list)
+	list = in.withDefinitions(ctx, current, list)
 	for _, l := range list {
 		s := check.Server{
 			Name: l.Name, Address: l.Address(), Managed: true, Error: verdict.Plain(l.Error), State: l.Read(),
@@ -142,18 +143,31 @@ func (in *Inspector) inspectServers(ctx context.Context, f *logins.Following) (s
 	return servers, err
 }
 
-// addMissingTables adds to the findings of the replicas which tables they lack, if the source has answered.
-func (in *Inspector) addMissingTables(ctx context.Context, source mysqlctl.Server, list []fleet.Listed) {
+// withDefinitions returns the list with the findings about the objects that the replicas lack, if the source has
+// answered.
+func (in *Inspector) withDefinitions(ctx context.Context, source mysqlctl.Server, list []fleet.Listed) []fleet.Listed {
 	if !slices.ContainsFunc(list, func(l fleet.Listed) bool { return l.Source && l.Name == source.Name }) {
-		return
+		return list
 	}
+	before, found := in.Fleet.Now(), make([]health.Findings, len(list))
 	var asked sync.WaitGroup
 	for i, l := range list {
-		if !l.Source {
-			asked.Go(func() { list[i].Findings = append(l.Findings, in.Fleet.MissingTables(ctx, source, l)...) })
-		}
+		asked.Go(func() { found[i] = in.Fleet.MissingTables(ctx, source, l) })
 	}
 	asked.Wait()
+	if !in.Fleet.Now().Same(before, formats.DistrustKey) { // a record has begun or ended
+		if again, err := in.Fleet.List(ctx); err == nil {
+			list = again
+		}
+	}
+	for _, f := range slices.Concat(found...) {
+		for i, l := range list {
+			if l.Name == f.Server && !l.Findings.Contains(f.ID) {
+				list[i].Findings = append(l.Findings, f)
+			}
+		}
+	}
+	return list
 }
 
 // inspectUnmanaged asks a source that is not managed, with the account for replication.
