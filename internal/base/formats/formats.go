@@ -221,6 +221,7 @@ func incidentSettings() []Record {
 		{Setting, HiddenKey, HiddenErrant, nil, "the MariaDB servers whose GTID state hides errant transactions"},
 		{Setting, DifferencesKey, Differences, nil, "the pairs of servers whose rows have differed in a comparison"},
 		{Setting, DistrustKey, Distrust, nil, "all reasons why servers may have wrong rows, with their intervals"},
+		{Setting, "ddl-read", Distrust, nil, "how far the leader has looked for DDL that makes tables suspect"},
 		{Setting, "copying/", Distrust, nil, "the copy that a managed server is getting, by name"},
 		{Setting, "compared/", Differences, nil, "the last comparison of a managed server with the source, by name"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},

@@ -47,6 +47,8 @@ type Effect struct {
 	Database string
 	// Moves has the renamed tables, and those that exchange or convert a partition.
 	Moves []Move
+	// Renames means that the Moves are whole tables, and not partitions.
+	Renames bool
 	// Tables has the tables that the statement names as its targets. For a join, it has all that take
 	// part. Triggers, views and stored functions can make a statement change rows of further tables.
 	Tables []lexer.TableName
@@ -317,6 +319,7 @@ func (p *parser) furtherTables(verb string, table lexer.TableName) {
 		case verb != "ALTER" && p.AcceptOp(","):
 			table = p.table()
 		case verb != "ALTER" && p.Accept("TO"):
+			p.Renames = true
 			p.renamed(table, p.table())
 		case p.Accept("DROP PARTITION", "TRUNCATE PARTITION", "EXCHANGE PARTITION", "CONVERT PARTITION",
 			"DISCARD TABLESPACE", "DISCARD PARTITION", "DROP SYSTEM VERSIONING"):
@@ -327,6 +330,7 @@ func (p *parser) furtherTables(verb string, table lexer.TableName) {
 			p.AddsCheck = true
 		case verb == "ALTER" && p.Accept("RENAME COLUMN", "RENAME INDEX", "RENAME KEY"):
 		case verb == "ALTER" && p.Accept("RENAME TO", "RENAME AS", "RENAME", "TO TABLE"): // the last: of a partition
+			p.Renames = !p.IsWord(-1, "TABLE")
 			p.AcceptOp("=")
 			p.Moves = append(p.Moves, Move{table, p.table()})
 		case verb == "ALTER" && p.Accept("CONVERT TABLE"):

@@ -53,6 +53,17 @@ func (s *Statement) Unrepeatable(numbered bool) string {
 	return why
 }
 
+// LeavesEmpty reports whether the statement creates or truncates its only table, and gives it no rows. Rows events
+// may follow in the same transaction.
+func (s *Statement) LeavesEmpty() bool {
+	e := s.Effect()
+	if e.Unknown || e.ifMissing || s.Cut || len(e.Tables) != 1 {
+		return false
+	}
+	p := s.whole()
+	return e.Kind == Truncate || p.Accept("CREATE TABLE", "CREATE OR REPLACE TABLE") && !p.has("SELECT", "TABLE", "VALUES")
+}
+
 // VaryingValue says why an expression or the body of a trigger can have another result in a replay, or returns "".
 func VaryingValue(text string) string { return (&Statement{Text: text}).whole().varyingValue() }
 
@@ -138,6 +149,10 @@ func (p parser) varyingRows(numbered bool) string {
 	return ""
 }
 
+var addingKeys = []string{
+	"ADD KEY", "ADD INDEX", "ADD UNIQUE", "ADD PRIMARY", "ADD FOREIGN", "ADD FULLTEXT", "ADD SPATIAL", "ADD CONSTRAINT",
+}
+
 // varyingColumns judges the clauses of ALTER TABLE. An AUTO_INCREMENT column needs a key. So if MODIFY or CHANGE
 // defines one without a new key, the column had a key before, and its rows have their values.
 func (p parser) varyingColumns() string {
@@ -156,11 +171,10 @@ func (p parser) varyingColumns() string {
 			}
 			numbered = append(numbered, clause.redefined())
 		}
-		if why := clause.varyingValue(); why != "" && adds {
-			return why
-		}
-		if adds && clause.has("KEY", "UNIQUE", "INDEX") {
+		if adds && clause.has(addingKeys...) { // its names are no functions, as in KEY (version(10))
 			keyed = append(keyed, clause.listed()...)
+		} else if why := clause.varyingValue(); why != "" && adds {
+			return why
 		}
 	}
 	if slices.ContainsFunc(numbered, func(column string) bool { return slices.Contains(keyed, column) }) {

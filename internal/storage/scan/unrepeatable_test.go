@@ -35,6 +35,7 @@ func TestUnrepeatable(t *testing.T) {
 		"ALTER TABLE t ADD `auto_increment` INT AFTER serial, ADD KEY user (a)":           "",
 		"ALTER TABLE t ADD at DATETIME DEFAULT NOW(), ALTER u SET DEFAULT (UUID())":       "",
 		"CREATE TABLE t (id SERIAL, u CHAR(36) DEFAULT (UUID()))":                         "",
+		"ALTER TABLE t ADD KEY (version(10)), ADD UNIQUE user (a)":                        "",
 		"CREATE VIEW v AS SELECT UUID() LIMIT 1":                                          "",
 		"CREATE PROCEDURE p() DELETE FROM t LIMIT 1":                                      "",
 		"INSERT INTO user (t.limit) VALUES ('UUID()') -- LIMIT":                           "",

@@ -2,6 +2,7 @@ package compare
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -24,9 +25,10 @@ import (
 )
 
 var (
-	flavours = flag.String("flavours", "mysql-9.7,mariadb-11.8", "flavours with commas between them")
-	runs     = flag.Int("runs", 1, "comparisons of equal servers under load, for each flavour")
-	lag      = flag.Duration("lag", 100*time.Millisecond, "the longest time for which the applier stalls under load")
+	flavours       = flag.String("flavours", "mysql-9.7,mariadb-11.8", "flavours with commas between them")
+	replicaFlavour = flag.String("replica-flavour", "", "a newer flavour for the replica")
+	runs           = flag.Int("runs", 1, "comparisons of equal servers under load, for each flavour")
+	lag            = flag.Duration("lag", 100*time.Millisecond, "the longest time for which the applier stalls under load")
 )
 
 func TestMain(m *testing.M) { rig.Main(m) }
@@ -47,7 +49,7 @@ func TestCompare(t *testing.T) {
 				{"load", underLoad}, {"shapes", shapes}, {"output", output}, {"accounts", accounts},
 				{"doubts", doubts}, {"replace", replaceParent}, {"ahead", replicaAhead}, {"stops", stops},
 				{"cascade", cascadedHistory}, {"swap", swappedNames}, {"unfound", unfoundKey}, {"repair", repairTable},
-				{"roles", changedRoles},
+				{"objects", missingObjects}, {"roles", changedRoles},
 			} {
 				t.Run(c.name, func(t *testing.T) {
 					s.write(t, "DROP DATABASE IF EXISTS d; CREATE DATABASE d")
@@ -86,7 +88,9 @@ func newSite(t *testing.T, flavour mysqltest.Flavour) *site {
 			"GRANT ALL ON *.* TO dba WITH GRANT OPTION")
 		return db
 	}
-	s.source, s.replica = start("db1"), start("r1")
+	s.source = start("db1")
+	flavour = cmp.Or(mysqltest.Flavour(*replicaFlavour), flavour)
+	s.replica = start("r1")
 	rig.Execute(t, s.replica, fmt.Sprintf(follow, s.source.Host, s.source.Port, rig.Password))
 	if s.maria {
 		rig.Execute(t, s.source, "SET GLOBAL rpl_semi_sync_master_enabled = ON")

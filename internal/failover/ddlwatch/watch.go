@@ -1,0 +1,46 @@
+// Package ddlwatch notices two ways in which DDL can make a replica differ from its source, and stores them in the
+// table of package distrust. So a switchover needs no time to find them. Both watches run on the leader, and no commit
+// waits for them.
+//
+//   - objects.go finds the tables and other objects that a replica lacks, because their DDL was not logged.
+//   - binlog.go finds the logged DDL that gives each server its own values, such as a new AUTO_INCREMENT column.
+package ddlwatch
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+
+	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/storage/catalogue"
+)
+
+// Watcher has what the watches need.
+type Watcher struct {
+	Fleet  *fleet.Fleet
+	Binlog *catalogue.Catalogue
+	// Dial sets no time limit for a response, because a server can have very many tables.
+	Dial mysqlctl.Dialer
+	Log  *slog.Logger
+}
+
+// Run watches until ctx ends.
+func (w Watcher) Run(ctx context.Context) error {
+	var group sync.WaitGroup
+	for _, work := range []func(context.Context){w.watchObjects, w.watchBinlog} {
+		group.Go(func() { fleet.WhileLeading(ctx, w.Fleet.Stream, work) })
+	}
+	group.Wait()
+	return nil
+}
+
+// awaitReplicas waits until the cluster has several managed servers, so that other clusters have no timers for this.
+// It returns false if ctx ends first.
+func (w Watcher) awaitReplicas(ctx context.Context) bool {
+	now, err := w.Fleet.Now(), ctx.Err()
+	for err == nil && len(now.Managed()) < 2 {
+		now, err = w.Fleet.Store.Await(ctx, now.Revision)
+	}
+	return err == nil
+}
