@@ -111,3 +111,20 @@ func missingObjects(t *testing.T, s *site) {
 	}
 	s.stored(t, health.MissingTables, false)
 }
+
+// numberedRows gives a table an AUTO_INCREMENT column. The command of the timer then compares only that table.
+func numberedRows(t *testing.T, s *site) {
+	s.write(t, "CREATE TABLE d.fresh (v INT); CREATE TABLE d.tags (v INT); INSERT INTO d.tags VALUES (1), (2)")
+	s.compare(t, 0, "r1")
+	s.write(t, "ALTER TABLE d.fresh ADD id SERIAL; ALTER TABLE d.tags ADD id SERIAL; RENAME TABLE d.tags TO d.labels")
+	wait.For(t, "the new name", func() error {
+		text := s.stored(t, health.SuspectTables, true)
+		return wait.That(strings.Contains(text, "wrong rows in d.labels, because"), "got %s", text)
+	})
+	if out, err := s.node.Run("source", "switch", "r1"); err == nil {
+		t.Fatalf("the switchover was not refused:\n%s", out)
+	}
+	s.compare(t, 0, "--if-older-than=1h").want(t, 0, "in the selected tables: 1 table equal")
+	s.stored(t, health.SuspectTables, false)
+	s.compare(t, 0, "--if-older-than=1h").want(t, 0, "nothing was compared")
+}

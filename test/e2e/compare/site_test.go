@@ -49,7 +49,7 @@ func TestCompare(t *testing.T) {
 				{"load", underLoad}, {"shapes", shapes}, {"output", output}, {"accounts", accounts},
 				{"doubts", doubts}, {"replace", replaceParent}, {"ahead", replicaAhead}, {"stops", stops},
 				{"cascade", cascadedHistory}, {"swap", swappedNames}, {"unfound", unfoundKey}, {"repair", repairTable},
-				{"objects", missingObjects}, {"roles", changedRoles},
+				{"objects", missingObjects}, {"numbered", numberedRows}, {"roles", changedRoles},
 			} {
 				t.Run(c.name, func(t *testing.T) {
 					s.write(t, "DROP DATABASE IF EXISTS d; CREATE DATABASE d")

@@ -95,7 +95,8 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 	flags.Var((*cli.DurationValue)(&r.cfg.Wait), "wait", "how long the replica may take to catch up, each time")
 	flags.BoolVar(&r.cfg.Values, "show-values", false, "also print the values that differ")
 	flags.Var((*cli.DurationValue)(&r.olderThan), "if-older-than",
-		"for timers: compare only a replica whose last full comparison is older, and not while another timer compares")
+		"for timers: compare only a replica whose last full comparison is older, or else the suspect tables, and not "+
+			"while another timer compares")
 	out := cli.JSONFlag(cmd, p)
 	cli.StrictFlag(cmd, cli.HasWarnings)
 	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
@@ -197,7 +198,12 @@ func (r *comparing) run(ctx context.Context, args []string) (out Compared, err e
 	if unrecorded != nil && r.olderThan > 0 {
 		return out, fmt.Errorf("ask for the last comparisons: %w", unrecorded)
 	}
-	replica, err := r.choose(replicas, before)
+	replica, err := r.choose(slices.Clone(replicas), before)
+	if errors.As(err, new(notDue)) {
+		if suspect, found := r.chooseSuspect(source, replicas, before); found {
+			replica, err = suspect, nil
+		}
+	}
 	if err != nil {
 		return out, err
 	}

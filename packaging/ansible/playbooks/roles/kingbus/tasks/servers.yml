@@ -125,7 +125,7 @@
 - name: Schedule the backups
   ansible.builtin.command: >-
     kingbus backup schedule --json --archive {{ kingbus_archive | quote }}
-    --archive-identity-file /etc/kingbus-backup/archive.key {{ '--compare' if compares else '' }}
+    --archive-identity-file /etc/kingbus-backup/archive.key {{ '--compare' if compares else '--compare=false' }}
   vars:
     compares: >-
       {{ kb_is_node and kb_unfinished
