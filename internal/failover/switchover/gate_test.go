@@ -67,7 +67,7 @@ var refusedUses = map[string]string{
 	"SkipsSyncs":       "backup",
 	"Filtered":         "switchover failover donor backup",
 	"Relaxed":          "switchover failover donor backup",
-	"NonTransactional": "",
+	"NonTransactional": "switchover",
 }
 
 // TestGate holds each field of health.Distrust against each use of a server.

@@ -47,9 +47,9 @@ func TestSurplus(t *testing.T) {
 
 	one.Kill()
 	n.Await("the loss of the source", func(s api.Status) bool { return !s.Source.Connected })
-	refusal := fmt.Sprint(n.Run("source", "failover"))
-	rig.Wants(t, refusal, "CONFIRMED COMMITS CAN BE LOST")
-	rig.ReadAdvice(t, refusal).Choose("--despite loss").Follow(n.Insisting(), nil)
+	loss := fmt.Sprint(n.Run("source", "failover"))
+	rig.Wants(t, loss, "CONFIRMED COMMITS CAN BE LOST")
+	rig.ReadAdvice(t, loss).Choose("--despite loss").Follow(n.Insisting(), nil)
 	must(two, "INSERT INTO d.t VALUES (2, 'only the new source has it')")
 	if err := one.Start(ctx); err != nil {
 		t.Fatal(err)

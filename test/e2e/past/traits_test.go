@@ -89,7 +89,7 @@ func (d dialect) dataTraits() []trait {
 		{name: "prepared-xa", on: source, uses: "format position applier", named: "XA", cure: rollBackXA,
 			before: run("XA START 'old'; INSERT INTO d.notes VALUES (0); XA END 'old'; XA PREPARE 'old'")},
 		{name: "latin1", on: both, args: "--character-set-server=latin1 --collation-server=latin1_swedish_ci"},
-		{name: "time-zone", on: replica, warned: "time_zone", args: "--default-time-zone=+09:00"},
+		{name: "time-zone", on: replica, named: "time_zone", warned: "time_zone", args: "--default-time-zone=+09:00"},
 	}
 }
 
