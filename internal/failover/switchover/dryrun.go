@@ -80,7 +80,16 @@ func (m *Commands) DryRun(ctx context.Context, want roster.Switch) (roster.Switc
 		sw.Warnings = append(sw.Warnings, subject+"the failover sets its "+a.Name+" to "+instance.Literal(a.Value))
 	}
 	if !want.Failover && !want.Promoted {
-		for _, f := range m.fleet.MissingTables(ctx, from, l).Open().Without(health.Remark) {
+		missing := m.fleet.MissingTables(ctx, from, l).Open().Without(health.Remark)
+		if missing.Contains(health.MissingTables) { // it is on record now, so the switchover would refuse
+			if _, err := judge.Admit(ctx, want, from, to); err != nil {
+				return roster.Switch{}, err
+			}
+			if want.Overrules(health.MissingTables) {
+				missing = nil
+			}
+		}
+		for _, f := range missing {
 			sw.Warnings = append(sw.Warnings, subject+f.Line())
 		}
 		sw.Warnings = append(sw.Warnings, m.writeWarnings(ctx, from)...)
