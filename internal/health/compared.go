@@ -63,7 +63,8 @@ func (d Difference) Finding(name string, source, maria bool) Finding {
 func rowsDiffer(c *Case) (all Findings) {
 	for _, d := range c.Differences {
 		f := d.Finding(c.Name, c.Source == nil, c.MariaDB())
-		if c.Source == nil && c.Recipient != nil && !d.Tested && c.Recipient.UUID == d.Other { // that copy ends the difference
+		// A copy to the other server ends the difference.
+		if c.Source == nil && c.Recipient != nil && !d.Tested && c.Recipient.UUID == d.Other {
 			f.spares = Doubt | Avoid
 		}
 		all = append(all, f)

@@ -145,8 +145,8 @@ func crashedTables(c *Case) Findings {
 		f.Next = "first run `" + c.rejoin() + "`. Then "
 	}
 	f.Next += "run `" + CompareCommand(c.Name) + flags + "`, which ends this finding if the tables are equal. If " +
-		"you have checked them yourself, run `" + f.AcceptCommand() + "`. If they differ, or if a corrupt table stops " +
-		"its replication, "
+		"you have checked them yourself, run `" + f.AcceptCommand() + "`. If they differ, or if a corrupt table " +
+		"stops its replication, "
 	if c.MariaDB() {
 		f.Next += c.replaceData() + ", and compare again"
 	} else {

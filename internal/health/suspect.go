@@ -13,7 +13,7 @@ import (
 // SuspectTables is the code for a server with tables that may be wrong, until a comparison shows whether they are.
 const SuspectTables = "suspect_tables"
 
-// tableFlags returns the flags with which `kingbus server compare` selects a scope. Without any, it compares all tables.
+// tableFlags returns the flags with which `kingbus server compare` selects a scope, or "" for all tables.
 func tableFlags(s distrust.Scope) (flags string) {
 	special := func(name string) bool { return strings.Count(name, ".") != 1 || strings.ContainsAny(name, "*?[\\`,") }
 	if s.More || slices.ContainsFunc(s.Tables, special) {
@@ -38,7 +38,8 @@ func suspectTables(c *Case) (all Findings) {
 			f.Next = c.compareAdvice(tableFlags(r.Scope)) + ". That ends this finding if the tables are equal, and " +
 				"the replica does not have the same doubt. Otherwise, " + accept
 		case r.SharedBy(c.SourceRecords):
-			f.Next, f.spares = "the source has the same doubt, so it blocks no switch. To end it, "+accept, lastResort|Suspect
+			f.Next = "the source has the same doubt, so it blocks no switch. To end it, " + accept
+			f.spares = lastResort | Suspect
 		default:
 			f.Next = c.compareAdvice(tableFlags(r.Scope)) + ", and ends this finding for each equal table. " +
 				"If a difference does not matter, run `" + f.AcceptCommand() + "`"
@@ -57,7 +58,7 @@ func missingObjects(c *Case) (all Findings) {
 	return all
 }
 
-// OfMissing returns the finding for a record of the reason distrust.Missing. source means that its server is the source.
+// OfMissing returns the finding for a record of the reason distrust.Missing. source is the role of its server.
 func OfMissing(r distrust.Record, name string, source bool) Finding {
 	f := Finding{
 		ID: MissingTables, Server: name, Detail: r.ID, Acceptable: true, Goals: []Goal{Failover, Recovery},

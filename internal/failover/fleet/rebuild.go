@@ -142,7 +142,9 @@ func (r Reader) noteAllRestored(ctx context.Context, list []Listed) {
 	defer cancel()
 	each(list, func(l *Listed) {
 		if l.err == nil {
-			_ = r.On(ctx, l.login, func(c mysqlctl.Conn) error { return r.fleet.Rebuilds().NoteRestored(ctx, c, l.login) })
+			_ = r.On(ctx, l.login, func(c mysqlctl.Conn) error {
+				return r.fleet.Rebuilds().NoteRestored(ctx, c, l.login)
+			})
 		}
 	})
 }

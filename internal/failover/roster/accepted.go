@@ -25,7 +25,8 @@ func (s *Store) Accepted() health.Accepted { return s.Now().Accepted }
 func (s *Store) Accept(ctx context.Context, findings health.Findings) error {
 	return s.Update(ctx, func(now *Roster) (Change, error) {
 		all, values := slices.Clone(now.Accepted), Change{}
-		keyed := slices.DeleteFunc(slices.Clone(findings), func(f health.Finding) bool { return now.recordOf(f) != nil })
+		inTable := func(f health.Finding) bool { return now.recordOf(f) != nil }
+		keyed := slices.DeleteFunc(slices.Clone(findings), inTable)
 		for _, x := range reasons {
 			if err := x.accept(now, keyed, values); err != nil {
 				return nil, err

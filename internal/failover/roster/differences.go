@@ -59,7 +59,8 @@ func (d Difference) Involves(uuid string) bool {
 
 // HasDiffered reports whether a server may have the only right rows, even if the other server was removed since.
 func (r *Roster) HasDiffered(uuid string) bool {
-	return slices.ContainsFunc(differing.all(r), func(d Difference) bool { return d.Involves(uuid) })
+	return slices.ContainsFunc(differing.all(r), func(d Difference) bool { return d.Involves(uuid) }) ||
+		slices.ContainsFunc(r.Wrong.Open(uuid), func(x distrust.Record) bool { return x.Reason == distrust.Tested })
 }
 
 // Differences returns the differences that involve the server with a UUID. One whose own server was removed is left
@@ -190,8 +191,8 @@ type Compared struct {
 	Last *Comparison `json:"last,omitempty"`
 	// Differences are those that involve the server, and have not ended.
 	Differences []Difference `json:"differences,omitempty"`
-	// Suspects are its open records that a comparison can end. Unproven are those of other servers that give its backups
-	// a doubt until their tables are compared.
+	// Suspects are its open records that a comparison can end. Unproven are those of other servers that give its
+	// backups a doubt until their tables are compared.
 	Suspects []distrust.Record `json:"suspects,omitempty"`
 	Unproven []distrust.Record `json:"unproven,omitempty"`
 }

@@ -32,7 +32,8 @@ func (s *Store) NoteCopying(ctx context.Context, to mysqlctl.Server, c Copying) 
 			values[copyingPrefix+to.Name] = meta.Encode(stored)
 		}
 		return r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table {
-			return t.Inherit(to.UUID, to.Name, distrust.Copying{Donor: c.Donor, Source: c.Source, Began: stored.Began}, now)
+			from := distrust.Copying{Donor: c.Donor, Source: c.Source, Began: stored.Began}
+			return t.Inherit(to.UUID, to.Name, from, now)
 		}), nil
 	})
 }

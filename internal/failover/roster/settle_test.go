@@ -14,6 +14,7 @@ import (
 // TestSettleRecords: a comparison ends a doubt table by table, but not against a server that has the same doubt.
 func TestSettleRecords(t *testing.T) {
 	both := distrust.Scope{Tables: []string{"d.a", "d.b"}}
+	first, all, full := distrust.Scope{Tables: []string{"d.a"}}, distrust.AllTables, Counts{Full: true}
 	for name, tc := range map[string]struct {
 		own, ofSource distrust.Scope
 		counts        Counts
@@ -22,20 +23,23 @@ func TestSettleRecords(t *testing.T) {
 	}{
 		"one table":           {own: both, equal: []string{"d.a"}, want: "[{[d.b] false}]"},
 		"both tables":         {own: both, equal: both.Tables, want: "[]"},
-		"shared":              {both, both, Counts{Full: true}, both.Tables, "[{[d.a d.b] false}]"},
-		"one is shared":       {both, distrust.Scope{Tables: []string{"d.a"}}, Counts{Full: true}, both.Tables, "[{[d.a] false}]"},
-		"any table":           {own: distrust.AllTables, counts: Counts{Full: true}, want: "[]"},
-		"one is unverified":   {own: distrust.AllTables, counts: Counts{Full: true, Unverified: 1}, want: "[{[] true}]"},
-		"only some":           {own: distrust.AllTables, equal: both.Tables, want: "[{[] true}]"},
-		"any table is shared": {distrust.AllTables, distrust.AllTables, Counts{Full: true}, nil, "[{[] true}]"},
+		"shared":              {both, both, full, both.Tables, "[{[d.a d.b] false}]"},
+		"one is shared":       {both, first, full, both.Tables, "[{[d.a] false}]"},
+		"any table":           {own: all, counts: full, want: "[]"},
+		"one is unverified":   {own: all, counts: Counts{Full: true, Unverified: 1}, want: "[{[] true}]"},
+		"only some":           {own: all, equal: both.Tables, want: "[{[] true}]"},
+		"any table is shared": {all, all, full, nil, "[{[] true}]"},
 	} {
 		now := time.Now()
-		table := distrust.Table{}.Add(distrust.Record{Reason: distrust.Copied, UUID: "r", Origin: "o", Scope: tc.own}, now)
+		doubt := distrust.Record{Reason: distrust.Copied, UUID: "r", Origin: "o", Scope: tc.own}
+		table := distrust.Table{}.Add(doubt, now)
 		if !tc.ofSource.Empty() {
-			table = table.Add(distrust.Record{Reason: distrust.Restored, UUID: "s", Origin: "o", Scope: tc.ofSource}, now)
+			doubt.UUID, doubt.Scope = "s", tc.ofSource
+			table = table.Add(doubt, now)
 		}
 		r := Read(meta.Settings{Values: Change{
-			formats.DistrustKey: table.Encode(now), ServerPrefix + "db2": encodeServer(mysqlctl.Server{Name: "db2", UUID: "r"}),
+			formats.DistrustKey:  table.Encode(now),
+			ServerPrefix + "db2": encodeServer(mysqlctl.Server{Name: "db2", UUID: "r"}),
 		}})
 		c := Result{Source: "s", Replica: "r", Began: now, Counts: tc.counts}
 		c.Settled = map[string][]string{table.Records[0].ID: tc.equal}

@@ -128,7 +128,9 @@ func (m *Commands) Add(ctx context.Context, s mysqlctl.Server) error {
 	}
 	// A switch must never see the server without the doubts of its restore.
 	if !m.fleet.Now().Manages(s.Name) {
-		err := m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error { return m.fleet.Rebuilds().NoteRestored(ctx, c, s) })
+		err := m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
+			return m.fleet.Rebuilds().NoteRestored(ctx, c, s)
+		})
 		if err != nil {
 			return err
 		}

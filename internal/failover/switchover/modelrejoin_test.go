@@ -278,7 +278,8 @@ func (w *world) withMyISAM(ctx context.Context, old *machine) {
 		list, _ := m.List(ctx)
 		for _, l := range list {
 			refused := l.Obstacle != "" // only for a switchover
-			w.expect(refused == (l.Name == old.Name) && l.OnlyFailover == refused && !l.Inconsistent, "%+v", l)
+			suspect := l.Findings.Contains(health.CrashedTables)
+			w.expect(refused == suspect && l.OnlyFailover == suspect && !l.Inconsistent, "%+v", l)
 			found = append(found, l.Findings.With(health.Avoid)...)
 		}
 		return found

@@ -22,6 +22,7 @@ import (
 var reasonUses = []string{
 	"switchover",      // a switchover to db2 is refused
 	"failover",        // a failover prefers db3
+	"only replica",    // a failover does not take db2 even as its last choice
 	"donor",           // the rebuild of db3 prefers the source
 	"status",          // db2 has a finding
 	"heir",            // a copy of db2 has suspect tables
@@ -35,16 +36,19 @@ var reasonUses = []string{
 // reasonCase gives db2 a reason. The reasons that version 0.9.0 knows are stored as that version does it.
 type reasonCase struct {
 	cells string
-	begin func(ctx context.Context, s *roster.Store, db2 mysqlctl.Server) error
+	begin beginReason
 }
 
-func oldKey(key string, value func() any) func(context.Context, *roster.Store, mysqlctl.Server) error {
+type beginReason func(ctx context.Context, s *roster.Store, db2 mysqlctl.Server) error
+
+func oldKey(key string, value func() any) beginReason {
 	return func(ctx context.Context, s *roster.Store, _ mysqlctl.Server) error {
 		return s.Keeper().ChangeSettings(ctx, s.Now().Revision, roster.Change{key: meta.Encode(value())})
 	}
 }
 
-func ownRecord(x distrust.Record) func(context.Context, *roster.Store, mysqlctl.Server) error {
+func ownRecord(why distrust.Reason) beginReason {
+	x := distrust.Record{Reason: why, Origin: "id", Scope: tableT}
 	return func(ctx context.Context, s *roster.Store, db2 mysqlctl.Server) error { return s.Suspect(ctx, db2, x) }
 }
 
@@ -52,50 +56,60 @@ var (
 	tableT = distrust.Scope{Tables: []string{"d.t"}}
 
 	reasonCases = map[distrust.Reason]reasonCase{
-		distrust.Unsynced: {"y y y y y y y y - -", oldKey(formats.UnsyncedKey, func() any {
-			return []roster.Unsynced{{ID: "id", UUID: uuidTwo, Started: 1, Rebuild: roster.Rebuild{Copy: uuidThree + ":9"}}}
+		distrust.Unsynced: {"y y y y y y y y y - -", oldKey(formats.UnsyncedKey, func() any {
+			rebuild := roster.Rebuild{Copy: uuidThree + ":9"}
+			return []roster.Unsynced{{ID: "id", UUID: uuidTwo, Started: 1, Rebuild: rebuild}}
 		})},
-		distrust.Relaxed: {"y y y y y y y y - -", oldKey(formats.RelaxedKey, func() any {
+		distrust.Relaxed: {"y y y y y y y y y - -", oldKey(formats.RelaxedKey, func() any {
 			return []roster.Relaxed{{UUID: uuidTwo, Crash: health.RelaxedCrash{ID: "id"}}}
 		})},
-		distrust.Partial: {"y y y y y y y y - -", oldKey(formats.PartialKey, func() any {
+		distrust.Partial: {"y y y y y y y y y - -", oldKey(formats.PartialKey, func() any {
 			return []roster.Partial{{ID: "id", UUID: uuidTwo, User: "cdc"}}
 		})},
-		distrust.Filtered: {"y y y y y y y y - -", oldKey(formats.FilteredKey, func() any {
+		distrust.Filtered: {"y y y y y y y y y - -", oldKey(formats.FilteredKey, func() any {
 			return []roster.Filtered{{ID: "id", UUID: uuidTwo, Filter: "Replicate_Do_DB = d"}}
 		})},
-		distrust.Hidden: {"y y y y y y y y - -", oldKey(formats.HiddenKey, func() any {
+		distrust.Hidden: {"y y y y y y y y y - -", oldKey(formats.HiddenKey, func() any {
 			return []roster.Hidden{{UUID: uuidTwo, GTID: "0-2-7"}}
 		})},
-		distrust.Crashed:    {"y y y y y y y - - y", oldKey(roster.CrashedPrefix+"db2", func() any { return "d.t" })},
-		distrust.Unverified: {"y y y y y y y y - y", oldKey(roster.UnverifiedPrefix+"db2", func() any { return "why" })},
-		distrust.Compared: {"y y y y y y y - y y", oldKey(formats.DifferencesKey, func() any {
-			return []roster.Difference{{ID: "id", UUID: uuidTwo, Other: uuidOne, Found: time.Now(), Tables: tableT.Tables}}
+		distrust.Crashed: {"y y - y y y y y - - y", oldKey(roster.CrashedPrefix+"db2", func() any {
+			return "d.t"
 		})},
-		distrust.Tested: {"y y y y y y y y y y", oldKey(formats.DriftsKey, func() any {
+		distrust.Unverified: {"y y - y y y y y y - y", oldKey(roster.UnverifiedPrefix+"db2", func() any {
+			return "why"
+		})},
+		distrust.Compared: {"y y y y y y y y - y y", oldKey(formats.DifferencesKey, func() any {
+			return []roster.Difference{
+				{ID: "id", UUID: uuidTwo, Other: uuidOne, Found: time.Now(), Tables: tableT.Tables},
+			}
+		})},
+		distrust.Tested: {"y y y y y y y y y y y", oldKey(formats.DriftsKey, func() any {
 			return backups.Drifts{{Server: "db2", UUID: uuidTwo, Found: time.Now(), Since: time.Now()}}
 		})},
-		distrust.Corrupt: {"- y y y - - - - - -", ownRecord(distrust.Record{
-			Reason: distrust.Corrupt, Origin: "id", Scope: distrust.AllTables,
-		})},
-		distrust.Missing: {"y y y y y y y - y -", func(ctx context.Context, s *roster.Store, db2 mysqlctl.Server) error {
-			found := health.Finding{ID: health.MissingTables, Detail: "d.t", Acceptable: true}
-			return s.NoteMissing(ctx, db2, uuidOne, roster.Lack{Finding: found, Names: "d.t", Scope: tableT})
-		}},
-		distrust.Unreplicated: {"y y y y y y y - - y", ownRecord(distrust.Record{Reason: distrust.Unreplicated, Scope: tableT})},
-		distrust.OwnValues:    {"y y y y y y y - - y", ownRecord(distrust.Record{Reason: distrust.OwnValues, Scope: tableT})},
-		distrust.Copied:       {"y y y y y y y - - y", ownRecord(distrust.Record{Reason: distrust.Copied, Scope: tableT})},
-		distrust.Restored: {"y y y y y y y - - y", func(ctx context.Context, s *roster.Store, db2 mysqlctl.Server) error {
-			doubt := doubtmark.Doubt{Kind: "memory", Tables: []lexer.TableName{{Schema: "d", Table: "t"}}}
-			return s.NoteRestored(ctx, db2, db2.UUID, doubtmark.Mark{Restored: time.Now(), Doubts: []doubtmark.Doubt{doubt}})
-		}},
+		distrust.Corrupt:      {"- y - y y - - - - - -", ownRecord(distrust.Corrupt)},
+		distrust.Missing:      {"y y y y y y y y - y -", noteMissing},
+		distrust.Unreplicated: {"y y - y y y y y - - y", ownRecord(distrust.Unreplicated)},
+		distrust.OwnValues:    {"y y - y y y y y - - y", ownRecord(distrust.OwnValues)},
+		distrust.Copied:       {"y y - y y y y y - - y", ownRecord(distrust.Copied)},
+		distrust.Restored:     {"y y - y y y y y - - y", noteRestored},
 		// These two have ended from the start, so they concern only what can be restored.
-		distrust.Unlogged: {"- - - - - y y - y y", endedRecord(distrust.Unlogged, uuidOne, tableT)},
-		distrust.Merged:   {"- - - - - y y y y y", endedRecord(distrust.Merged, "", distrust.AllTables)},
+		distrust.Unlogged: {"- - - - - - y y - y y", endedRecord(distrust.Unlogged, uuidOne, tableT)},
+		distrust.Merged:   {"- - - - - - y y y y y", endedRecord(distrust.Merged, "", distrust.AllTables)},
 	}
 )
 
-func endedRecord(why distrust.Reason, uuid string, s distrust.Scope) func(context.Context, *roster.Store, mysqlctl.Server) error {
+func noteMissing(ctx context.Context, s *roster.Store, db2 mysqlctl.Server) error {
+	found := health.Finding{ID: health.MissingTables, Detail: "d.t", Acceptable: true}
+	return s.NoteMissing(ctx, db2, uuidOne, roster.Lack{Finding: found, Names: "d.t", Scope: tableT})
+}
+
+func noteRestored(ctx context.Context, s *roster.Store, db2 mysqlctl.Server) error {
+	doubt := doubtmark.Doubt{Kind: "memory", Tables: []lexer.TableName{{Schema: "d", Table: "t"}}}
+	mark := doubtmark.Mark{Restored: time.Now(), Doubts: []doubtmark.Doubt{doubt}}
+	return s.NoteRestored(ctx, db2, db2.UUID, mark)
+}
+
+func endedRecord(why distrust.Reason, uuid string, s distrust.Scope) beginReason {
 	return func(ctx context.Context, store *roster.Store, _ mysqlctl.Server) error {
 		return store.ChangeWrong(ctx, func(_ *roster.Roster, t distrust.Table, now time.Time) distrust.Table {
 			end := now.Add(time.Hour)
@@ -125,7 +139,8 @@ func TestReasons(t *testing.T) {
 
 // try returns the cells of a reason.
 func (tc reasonCase) try(t *testing.T, why distrust.Reason) []bool {
-	ctx, one, two, three := t.Context(), startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo), startFake(t, "db3", uuidThree)
+	ctx := t.Context()
+	one, two, three := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo), startFake(t, "db3", uuidThree)
 	_, r := newCluster(t, one, two, three)
 	m, store := r.parts(), r.fleet.Store
 	must := func(err error) {
@@ -135,14 +150,16 @@ func (tc reasonCase) try(t *testing.T, why distrust.Reason) []bool {
 		}
 		time.Sleep(time.Second)
 	}
-	older := backups.Manifest{ID: "older", Began: time.Now(), Server: backups.Server{UUID: uuidOne, Role: backups.RoleSource}}
+	older := backups.Manifest{ID: "older", Began: time.Now()}
+	older.Server = backups.Server{UUID: uuidOne, Role: backups.RoleSource}
 	must(nil)
 	must(tc.begin(ctx, store, two.Server))
 	must(store.StampWrong(ctx))
 	if !slices.ContainsFunc(store.Now().Wrong.Records, func(x distrust.Record) bool { return x.Reason == why }) {
 		t.Fatalf("the table lacks the reason: %+v", store.Now().Wrong)
 	}
-	backup := backups.Manifest{ID: "backup", Began: time.Now(), Server: backups.Server{UUID: uuidTwo, Role: backups.RoleReplica}}
+	backup := backups.Manifest{ID: "backup", Began: time.Now()}
+	backup.Server = backups.Server{UUID: uuidTwo, Role: backups.RoleReplica}
 	snapshot := backup
 	snapshot.Method, snapshot.Committed, snapshot.Began = backups.Handed, time.Now(), time.Now().Add(24*time.Hour)
 	must(nil)
@@ -167,11 +184,13 @@ func (tc reasonCase) try(t *testing.T, why distrust.Reason) []bool {
 	// An older node ends each record that has a key. The archive has only the table then.
 	repaired := store.Now().Wrong.End(func(distrust.Record) bool { return true }, time.Now())
 	archived := distrust.Read(roster.Change{formats.DistrustKey: repaired.Encode(time.Now())})
-	marked, _ := backups.Binlog{Wrong: archived}.Mark([]backups.Backup{{Manifest: backup}, {Manifest: snapshot}, {Manifest: older}})
+	listed := []backups.Backup{{Manifest: backup}, {Manifest: snapshot}, {Manifest: older}}
+	marked, _ := backups.Binlog{Wrong: archived}.Mark(listed)
 	doubts := marked[0].DoubtsAt(backups.Latest, "it")
 	return []bool{
 		refused != nil,
 		chosen == "db3",
+		len(list[1].Findings.With(health.BlocksFailover)) > 0,
 		rebuild.From == "db1",
 		len(list[1].Findings.Without(health.Remark)) > 0,
 		len(heir.Open(uuidThree)) > 0,

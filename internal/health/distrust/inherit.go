@@ -58,8 +58,8 @@ func (t Table) SuspectReplicas(r Record, servers map[string]string, now time.Tim
 			t = t.Prove(uuid, checked, r.Shares)
 		default:
 			t = t.Suspect(Record{
-				Reason: Unreplicated, UUID: uuid, Server: servers[uuid], Origin: r.origin() + " " + uuid, Scope: r.Scope,
-				Since: r.Since,
+				Reason: Unreplicated, UUID: uuid, Server: servers[uuid], Origin: r.origin() + " " + uuid,
+				Scope: r.Scope, Since: r.Since,
 			}, now)
 		}
 	}

@@ -103,7 +103,8 @@ func (r Reason) Suspect() bool { return r.is(suspect) }
 // Refused reports whether `kingbus backup create` refuses a server while it has the reason.
 func (r Reason) Refused() bool { return r.is(refused) }
 
-// Spreads reports whether other servers and a replay may have the fault, too, because the binlog may lack the right rows.
+// Spreads reports whether other servers and a replay may have the fault, too, because the binlog may lack the
+// right rows.
 func (r Reason) Spreads() bool { return r.is(unlogged) }
 
 // HasKey reports whether the reason has a key of its own, through which its records begin and end.

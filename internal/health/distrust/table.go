@@ -160,7 +160,8 @@ func with(times map[string]time.Time, uuid string, at time.Time) map[string]time
 		return out
 	}
 	if len(out) >= maxServers {
-		delete(out, slices.MinFunc(slices.Sorted(maps.Keys(out)), func(a, b string) int { return out[a].Compare(out[b]) }))
+		byTime := func(a, b string) int { return out[a].Compare(out[b]) }
+		delete(out, slices.MinFunc(slices.Sorted(maps.Keys(out)), byTime))
 	}
 	out[uuid] = at.UTC()
 	return out

@@ -75,7 +75,8 @@ func TestDoubting(t *testing.T) {
 		{"", false, 10, 20, ""},
 	} {
 		got := ""
-		for _, d := range table.Doubting(Copy{UUID: tc.uuid, Source: tc.source, From: hour(tc.taken), To: hour(tc.taken)}) {
+		taken := Copy{UUID: tc.uuid, Source: tc.source, From: hour(tc.taken), To: hour(tc.taken)}
+		for _, d := range table.Doubting(taken) {
 			if d.At(hour(tc.moment)) {
 				got = map[bool]string{false: "own", true: "replay"}[d.Replay]
 			}

@@ -15,8 +15,8 @@ import (
 const definitionsTime = 30 * time.Second
 
 // missingAt describes the objects of the source that a replica lacks, unless an operator has accepted that. It logs in
-// only to servers that the operator has named. What stays unknown gives "", because backups must keep working with fewer
-// privileges.
+// only to servers that the operator has named. What stays unknown gives "", because backups must keep working with
+// fewer privileges.
 func (c *creation) missingAt(ctx context.Context, d *donor, all []*donor) (lacks string) {
 	i := slices.IndexFunc(all, func(other *donor) bool { return other.role(d.followed, nil) == backups.RoleSource })
 	if i < 0 || all[i] == d || d.state.Channel == nil {

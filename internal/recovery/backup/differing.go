@@ -32,18 +32,18 @@ func doubtsOf(state archive.State, source stream.Source, uuid string) (own, repl
 	if found := r.Differing(uuid, mysqlctl.UUIDOf(source)); len(found) > 0 {
 		return roster.Clip(found[0].Text()), ""
 	}
-	return describeDoubts(r.Wrong.Doubting(distrust.Copy{
-		UUID: uuid, Source: uuid == mysqlctl.UUIDOf(source), From: now, To: now,
-	}))
+	all := r.Wrong.Doubting(distrust.Copy{UUID: uuid, Source: uuid == mysqlctl.UUIDOf(source), From: now, To: now})
+	// A refusal says more. The source is not refused for each such reason, so doubtRecords looks again.
+	return describeDoubts(slices.DeleteFunc(all, func(d distrust.Doubt) bool { return d.Reason.Refused() }))
 }
 
-// describeDoubts returns the results of doubtsOf. A reason for which a backup is refused has its own rules.
+// describeDoubts returns the results of doubtsOf.
 func describeDoubts(all []distrust.Doubt) (own, replay string) {
 	for _, d := range all {
 		switch {
 		case d.Replay:
 			replay = cmp.Or(replay, d.Describe("its backup"))
-		case d.Open() && d.Reason.Refused():
+		case d.Pending:
 		case len(d.Tables) > 0:
 			own = cmp.Or(own, roster.Clip(d.Why()+", for "+d.Names()))
 		default:

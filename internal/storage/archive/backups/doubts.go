@@ -111,11 +111,13 @@ func (in Binlog) Learn(l Listing, servers map[string]string, now time.Time) (Dri
 	}
 	_, corrupt := v.openFailures(now)
 	t = t.End(func(r distrust.Record) bool {
-		return r.Reason == distrust.Corrupt && !slices.ContainsFunc(corrupt, func(f Failure) bool { return f.ID == r.Origin })
+		same := func(f Failure) bool { return f.ID == r.Origin }
+		return r.Reason == distrust.Corrupt && !slices.ContainsFunc(corrupt, same)
 	}, now)
 	for _, f := range corrupt {
 		t = t.Suspect(distrust.Record{
-			Reason: distrust.Corrupt, UUID: f.UUID, Server: f.Server, Origin: f.ID, Scope: distrust.AllTables, Found: f.Time,
+			Reason: distrust.Corrupt, UUID: f.UUID, Server: f.Server, Origin: f.ID, Found: f.Time,
+			Scope: distrust.AllTables,
 		}, now)
 	}
 	return drifts, t
@@ -123,7 +125,8 @@ func (in Binlog) Learn(l Listing, servers map[string]string, now time.Time) (Dri
 
 // Doubted reports whether the rows of a backup may be wrong even if it passes a test. It needs Binlog.Mark.
 func (b Backup) Doubted() bool {
-	return b.Drift != nil || b.Foreign() || slices.ContainsFunc(b.Wrong, func(d distrust.Doubt) bool { return !d.Replay })
+	own := func(d distrust.Doubt) bool { return !d.Replay }
+	return b.Drift != nil || b.Foreign() || slices.ContainsFunc(b.Wrong, own)
 }
 
 // Doubt is why a restore from a backup may have wrong rows in some tables.
@@ -144,7 +147,7 @@ func (b Backup) DoubtsAt(moment time.Time, what string) (all []Doubt) {
 			all = append(all, Doubt{d.Describe(what), d.Scope})
 		}
 	}
-	if b.Doubt != "" && !(b.Recorded && b.hasTable) {
+	if b.Doubt != "" && (!b.Recorded || !b.hasTable) {
 		all = append(all, Doubt{what + " " + DoubtText(b.Doubt), distrust.AllTables})
 	}
 	if d := b.Drift; d != nil {

@@ -53,7 +53,8 @@ func TestRepairExplainsTest(t *testing.T) {
 			Reason: distrust.Compared, UUID: "r", Scope: distrust.Scope{Tables: []string{table}}, Until: found,
 		}, found)}
 		drifts, wrong := in.Learn(l, nil, found.Add(48*time.Hour))
-		if open := wrong.Open("r"); len(drifts) > 0 != blames || blames && (len(open) != 1 || open[0].Names() != "d.t") {
+		open := wrong.Open("r")
+		if len(drifts) > 0 != blames || blames && (len(open) != 1 || open[0].Names() != "d.t") {
 			t.Errorf("%s: got %+v and %+v", table, drifts, wrong)
 		}
 	}
