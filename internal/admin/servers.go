@@ -209,7 +209,7 @@ func (s *Server) switchSource(
 	rehearses := ask.DryRun && facts.Linked && !ask.Force // its warnings say that no failover would begin
 	if !rehearses {
 		if err := s.refuseLoss(ctx, want, facts); err != nil {
-			return roster.Switch{}, "", &failure{code: api.CodeConflict, err: err}
+			return roster.Switch{}, "", &failure{api.CodeConflict, err, "see docs/failover.md#overrule-a-refusal"}
 		}
 	}
 	if ask.DryRun {
