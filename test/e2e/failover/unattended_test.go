@@ -237,6 +237,8 @@ func (u *unattended) playDoubts() {
 
 	if !u.maria {
 		rig.Execute(u.t, u.source(), "SET sql_log_bin = 0; CREATE TABLE d.own (id INT PRIMARY KEY)")
+		n := u.c.AwaitLeader() // otherwise, the failover would wait
+		checked{t: u.t, node: n}.adviceFor("missing_tables").Choose("accept").Follow(n.Insisting(), nil)
 		old, _ = u.loseWith(cascadingChange, (*mysqltest.Instance).Kill)
 		left(old, "lacks its table d.own")
 		u.repair(old)

@@ -44,7 +44,7 @@ func beforeCommit(fault func(*trial, *machine), statement string) func(*trial, *
 
 // coolTable creates a table that is larger than the buffer pool. Its first rows are only on the disk.
 func (r *trial) coolTable(m *machine) {
-	m.server.query("SET sql_log_bin = 0; CREATE TABLE IF NOT EXISTS shop.cold LIKE shop.imports; " +
+	m.server.query("CREATE TABLE IF NOT EXISTS shop.cold LIKE shop.imports; SET sql_log_bin = 0; " +
 		insertMegabytes("cold", 80) + "; FLUSH TABLES shop.cold FOR EXPORT; UNLOCK TABLES")
 	f, err := os.Open(filepath.Join(m.server.DataDir, "shop", "cold.ibd"))
 	must(r.t, err)
