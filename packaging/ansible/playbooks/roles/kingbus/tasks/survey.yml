@@ -36,8 +36,8 @@
     - ({} | combine(settings))['primary-networks'] | default('', true) == ''
     - ('--primary-networks' not in options | join(' '))
   vars:
-    settings: "{{ hostvars[kb_nodes[0]].kingbus_settings | default(kingbus_settings) }}"
-    options: "{{ hostvars[kb_nodes[0]].kingbus_init_options | default(kingbus_init_options) }}"
+    settings: "{{ hostvars[kb_nodes[0]].kingbus_settings | default(kingbus_settings) or {} }}"
+    options: "{{ hostvars[kb_nodes[0]].kingbus_init_options | default(kingbus_init_options) or [] }}"
     outputs: "{{ ansible_play_hosts | map('extract', hostvars, ['kb_instances', 'stdout']) | select | list }}"
     setups: "{{ outputs | map('from_json') | flatten | map(attribute='setup', default='done') | list }}"
   run_once: true
