@@ -69,6 +69,7 @@ func TestInitProduction(t *testing.T) {
 	}
 	refused("needs --primary-networks")
 	refused("needs --primary-networks", "--primary-networks", " ,")
+	refused("needs --primary-networks", "--production=false", "--primary-listen=0.0.0.0:1")
 	refused("needs --archive", "--archive=")
 	refused("other than root", "--archive-gid=0")
 	flags = append(flags, "--primary-listen=")

@@ -23,13 +23,13 @@ import (
 // startOrder has the stages of a node that has all parts. It stops them in reverse order.
 const startOrder = "" +
 	"semi-sync, meter, stream, reader of the archive, dialer, listeners, watch of the data key, watch of the " +
-	"leader, emergency, look-ups, reads, server, slots, report about the archive, archive, standby session, " +
-	"watch of new links, source, replication of the source, watch of the connection to the source, watch of " +
-	"tablespaces and plugins, check of forwarded reads, switchover, automatic rejoin, watch of the managed " +
-	"servers, marker of the port, primary, watch of the primary, end of orphaned sessions, list of forwarded " +
-	"sessions, end of dead connections, readiness of the port, permissions, list of events, watch for events, " +
-	"logins for the next leader, leader placement, report of forwarded connections, admin, notifications, " +
-	"certificates, watch of the source, leadership"
+	"leader, report about the CA, emergency, look-ups, reads, server, slots, report about the archive, archive, " +
+	"standby session, watch of new links, source, replication of the source, watch of the connection to the " +
+	"source, watch of tablespaces and plugins, check of forwarded reads, switchover, automatic rejoin, watch of " +
+	"the managed servers, watch of DDL, marker of the port, primary, watch of the primary, end of orphaned " +
+	"sessions, list of forwarded sessions, end of dead connections, readiness of the port, permissions, list of " +
+	"events, watch for events, logins for the next leader, leader placement, report of forwarded connections, " +
+	"admin, notifications, certificates, watch of the source, leadership"
 
 // TestStart: the parts start in their order, and each one has the others that it needs. The source closes all
 // connections.
