@@ -37,7 +37,7 @@ func TestEndings(t *testing.T) {
 		n.Start()
 	}
 	n := x.awaitOperator("stopped normally")
-	refusesLoss(t, n, "db2 can become the source", "stopped normally")
+	refusesLoss(t, n, "stopped normally")
 	rig.Wants(t, n.Insist("server", "list"), "0 transactions  yes")
 	heal()
 	rig.Restart(t, db1)
@@ -89,13 +89,13 @@ func TestEndings(t *testing.T) {
 }
 
 // refusesLoss checks that a failover needs --despite loss, and that --force is not enough.
-func refusesLoss(t *testing.T, n *rig.Node, reasons ...string) {
+func refusesLoss(t *testing.T, n *rig.Node, reason string) {
 	t.Helper()
 	out, err := n.Run("source", "failover", "--force")
 	if err == nil {
 		t.Fatalf("the failover has gone on: %s", out)
 	}
-	rig.Wants(t, out+err.Error(), append(reasons, "CAN BE LOST", "--despite loss")...)
+	rig.Wants(t, out+err.Error(), "db2 can become the source", "CAN BE LOST", reason, "--despite loss")
 }
 
 // endings is a cluster that follows db1 through a proxy, and manages db1 and db2 at their own addresses.
