@@ -59,7 +59,7 @@ func TestFaults(t *testing.T) {
 			rig.AwaitValue(t, s.startRestored("restored", o), "SELECT COUNT(*) FROM d.ledger", "1")
 
 			s.corrupt(filepath.Join(dir, "backups", first, "*.tar.zst.age"))
-			rig.Wants(t, s.refused(), "no backup leads to this moment", second, first)
+			rig.Wants(t, s.refused("--despite=backup"), "no backup leads to this moment", second, first)
 			rig.Wants(t, s.run(4, nil, "backup", "test"), "corrupt")
 			if results, _ := filepath.Glob(dir + "/backups/*/test-*"); len(results) != 3 {
 				t.Errorf("want one result that has passed, and two failures: %v", results)
@@ -105,9 +105,9 @@ func (s *site) resumed(archive string) string {
 }
 
 // refused runs a restore that must fail.
-func (s *site) refused() string {
+func (s *site) refused(flags ...string) string {
 	s.Helper()
-	return s.run(1, nil, "restore", "--into", s.target(), "--to", "latest")
+	return s.run(1, nil, append([]string{"restore", "--into", s.target(), "--to", "latest"}, flags...)...)
 }
 
 func (s *site) findsDifferences() {
@@ -123,7 +123,8 @@ func (s *site) findsDifferences() {
 
 // findsObstacles checks that a dry run, a wrong version and a missing key leave no directory.
 func (s *site) findsObstacles(newest string) {
-	s.restore(newest, "--to", "latest", "--dry-run")
+	s.refusedFor("backup", "--to", "latest") // the test has failed
+	s.restore(newest, "--to", "latest", "--dry-run", "--despite=backup")
 	mysqld, archive := s.mysqld, s.archive
 	s.mysqld = filepath.Join(s.work, "other")
 	s.must(child.WriteScript(s.mysqld, "#!/bin/sh\necho mysqld Ver 8.1.0\n", 0o755))
@@ -139,7 +140,7 @@ func (s *site) findsObstacles(newest string) {
 
 // interrupt sends a signal to a restore whose server runs. No server may stay, and none may start on the target.
 func (s *site) interrupt(signal syscall.Signal) {
-	cmd := s.command("restore", "--into", s.target(), "--to", "latest")
+	cmd := s.command("restore", "--into", s.target(), "--to", "latest", "--despite=backup")
 	s.must(cmd.Start())
 	wait.For(s, "the scratch server", func() error { return wait.That(s.serverRuns(), "none") })
 	s.must(cmd.Process.Signal(signal))
