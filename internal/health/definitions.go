@@ -48,8 +48,8 @@ func OfDefinitions(name string, m instance.Missing, accepted Accepted) (all Find
 // missingAdvice returns the next step for a replica that lacks objects.
 func missingAdvice(name string) string {
 	return "an import with sql_log_bin = 0 can cause that, or a dump without routines and events. Drop a view or a " +
-		"stored program at the source, and create it again. Give both servers the same keys. For tables and columns, `" +
-		CompareCommand(name) + "` shows all differences, and how to go on"
+		"stored program at the source, and create it again. Give both servers the same keys. For tables and " +
+		"columns, `" + CompareCommand(name) + "` shows all differences, and how to go on"
 }
 
 // MissingNames returns the first objects that a replica lacks, for a sentence.

@@ -57,7 +57,8 @@ func (r *run) noteRenames(ctx context.Context) error {
 func (s *session) tableIDs(ctx context.Context) (map[lexer.TableName]uint64, error) {
 	sql := "SELECT /*+ MAX_EXECUTION_TIME(50000) */ name, table_id FROM information_schema.innodb_tables"
 	if s.plain.MariaDB() {
-		sql = "SET STATEMENT max_statement_time = 50 FOR SELECT name, table_id FROM information_schema.innodb_sys_tables"
+		sql = "SET STATEMENT max_statement_time = 50 FOR " +
+			"SELECT name, table_id FROM information_schema.innodb_sys_tables"
 	}
 	rows, err := s.rows(ctx, 2, sql)
 	if errors.As(err, new(doubt)) {

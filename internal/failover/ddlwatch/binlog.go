@@ -147,7 +147,8 @@ func (r *reading) note(ctx context.Context, tx *scan.Transaction, ddl *step) err
 			if ddl.why != "" && s.Name != source.Name {
 				t = t.Suspect(distrust.Record{
 					Reason: distrust.OwnValues, UUID: s.UUID, Server: s.Name, Scope: ddl.suspect, Since: since,
-					Origin: tx.GTID.String() + " " + s.UUID, Text: "the statement in " + tx.GTID.String() + " " + ddl.why,
+					Origin: tx.GTID.String() + " " + s.UUID,
+					Text:   "the statement in " + tx.GTID.String() + " " + ddl.why,
 				}, at)
 			}
 		}

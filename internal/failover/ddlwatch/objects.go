@@ -51,7 +51,8 @@ func (w Watcher) watchObjects(ctx context.Context) {
 		}
 		kept := map[[2]string]looked{}
 		for _, replica := range w.Fleet.Now().Managed() {
-			if pair := [2]string{source.UUID, replica.UUID}; replica.Name != source.Name {
+			if replica.Name != source.Name {
+				pair := [2]string{source.UUID, replica.UUID}
 				kept[pair] = w.look(ctx, source, replica, last[pair])
 			}
 		}

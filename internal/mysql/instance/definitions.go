@@ -76,7 +76,8 @@ func MissingAt(ctx context.Context, source, replica Conn, limit time.Duration) M
 // giveUp sets Unknown after an error.
 func (d *definitions) giveUp(ctx context.Context, err error) {
 	d.Unknown = err.Error()
-	if !errors.Is(err, errBehind) && (ctx.Err() != nil || wire.IsCode(err, wire.ErQueryTimeout, wire.ErStatementTimeout)) {
+	timedOut := ctx.Err() != nil || wire.IsCode(err, wire.ErQueryTimeout, wire.ErStatementTimeout)
+	if timedOut && !errors.Is(err, errBehind) {
 		d.Unknown = "the servers have not listed them in time"
 	}
 }

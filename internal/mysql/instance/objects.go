@@ -74,7 +74,8 @@ func (p program) list(ctx context.Context, c Conn, timed string, only []object) 
 	}
 	if p.view == "events" { // a server drops an expired event when it starts, without the binlog
 		where += " AND (on_completion = 'PRESERVE' OR IFNULL(execute_at, ends) IS NULL OR " +
-			"IFNULL(CONVERT_TZ(IFNULL(execute_at, ends), time_zone, '+00:00'), IFNULL(execute_at, ends)) > UTC_TIMESTAMP())"
+			"IFNULL(CONVERT_TZ(IFNULL(execute_at, ends), time_zone, '+00:00'), IFNULL(execute_at, ends)) " +
+			"> UTC_TIMESTAMP())"
 	}
 	rows, err := listRows(ctx, c, 4, fmt.Sprintf("%s%s, %s, %s, %s FROM information_schema.%s WHERE %s",
 		timed, p.schema, p.name, p.kind, p.on, p.view, where))
@@ -110,7 +111,8 @@ func listRows(ctx context.Context, c Conn, columns int, sql string) (rows [][]st
 // listTables returns sorted tables and views, without the transient ones. It asks for nothing but names, for which a
 // MariaDB opens no file.
 func listTables(ctx context.Context, c Conn, where string) (tables []object, _ error) {
-	rows, err := listRows(ctx, c, 2, timedSelect(ctx, c)+"table_schema, table_name FROM information_schema.tables WHERE "+where)
+	rows, err := listRows(ctx, c, 2,
+		timedSelect(ctx, c)+"table_schema, table_name FROM information_schema.tables WHERE "+where)
 	for _, row := range rows {
 		if !transient.MatchString(row[1]) {
 			tables = append(tables, object{Table: Table{Schema: row[0], Name: row[1]}})
@@ -135,8 +137,8 @@ func among(schemaColumn string, tables []object) string {
 type parts struct {
 	// columns has the plainType of each column, by its name in lower case.
 	columns map[string]string
-	// keys are the unique and foreign keys, and indexes the others. They are described without their names, which servers
-	// and tools can choose differently.
+	// keys are the unique and foreign keys, and indexes the others. They are described without their names, which
+	// servers and tools can choose differently.
 	keys, indexes map[string]bool
 }
 
@@ -185,8 +187,8 @@ func (d *definitions) tableIn(row []string) object {
 }
 
 func (d *definitions) readColumns(ctx context.Context, c Conn, tables []object, into described) error {
-	rows, err := listRows(ctx, c, 4, timedSelect(ctx, c)+"table_schema, table_name, column_name, LEFT(column_type, 64) "+
-		"FROM information_schema.columns WHERE "+among("table_schema", tables))
+	rows, err := listRows(ctx, c, 4, timedSelect(ctx, c)+"table_schema, table_name, column_name, "+
+		"LEFT(column_type, 64) FROM information_schema.columns WHERE "+among("table_schema", tables))
 	for _, row := range rows {
 		t := d.tableIn(row)
 		if into[t] == nil {
@@ -241,12 +243,14 @@ func (d *definitions) readIndexes(ctx context.Context, c Conn, tables []object, 
 
 func (d *definitions) readForeignKeys(ctx context.Context, c Conn, tables []object, into described) error {
 	rows, err := listRows(ctx, c, 7, timedSelect(ctx, c)+"table_schema, table_name, constraint_name, column_name, "+
-		"referenced_table_schema, referenced_table_name, referenced_column_name FROM information_schema.key_column_usage "+
-		"WHERE referenced_table_name IS NOT NULL AND "+among("table_schema", tables)+" ORDER BY ordinal_position")
+		"referenced_table_schema, referenced_table_name, referenced_column_name "+
+		"FROM information_schema.key_column_usage WHERE referenced_table_name IS NOT NULL AND "+
+		among("table_schema", tables)+" ORDER BY ordinal_position")
 	var ruled [][]string
 	if err == nil && len(rows) > 0 && !d.noRules {
-		ruled, err = listRows(ctx, c, 5, timedSelect(ctx, c)+"constraint_schema, table_name, constraint_name, delete_rule, "+
-			"update_rule FROM information_schema.referential_constraints WHERE "+among("constraint_schema", tables))
+		ruled, err = listRows(ctx, c, 5, timedSelect(ctx, c)+"constraint_schema, table_name, constraint_name, "+
+			"delete_rule, update_rule FROM information_schema.referential_constraints WHERE "+
+			among("constraint_schema", tables))
 	}
 	rules := map[[3]string]string{}
 	for _, row := range ruled {
@@ -299,10 +303,12 @@ type DDLCount struct {
 
 // CountDDL returns the counters of the statements that can change what MissingAt finds.
 func CountDDL(ctx context.Context, c Conn) (DDLCount, error) {
-	values, err := Show(ctx, c, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Uptime', 'Com_rename_table', 'Com_import', "+
-		"'Com_grant') OR Variable_name REGEXP '^Com_(create|alter|drop)_'")
+	values, err := Show(ctx, c, "SHOW GLOBAL STATUS WHERE Variable_name IN ('Uptime', 'Com_rename_table', "+
+		"'Com_import', 'Com_grant') OR Variable_name REGEXP '^Com_(create|alter|drop)_'")
 	uptime, _ := strconv.ParseUint(values["uptime"], 10, 64) // 0 is never the same
-	maps.DeleteFunc(values, func(name, _ string) bool { return name == "uptime" || strings.Contains(name, "temporary") })
+	maps.DeleteFunc(values, func(name, _ string) bool {
+		return name == "uptime" || strings.Contains(name, "temporary")
+	})
 	return DDLCount{values, uptime}, err
 }
 

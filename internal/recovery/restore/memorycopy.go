@@ -46,7 +46,8 @@ func (g Goal) memoryCopies(
 				return
 			}
 			defines, changes := indirectUse(e.Statement)
-			if runs = runs || changes; defines {
+			runs = runs || changes
+			if defines {
 				used = append(used, lacking.usedIn(e.Statement.Text)...)
 			}
 			if from, to, copies := lacking.follow(e.Statement); copies && !warned[[2]lexer.TableName{from, to}] {

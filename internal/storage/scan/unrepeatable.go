@@ -61,7 +61,8 @@ func (s *Statement) LeavesEmpty() bool {
 		return false
 	}
 	p := s.whole()
-	return e.Kind == Truncate || p.Accept("CREATE TABLE", "CREATE OR REPLACE TABLE") && !p.has("SELECT", "TABLE", "VALUES")
+	return e.Kind == Truncate ||
+		p.Accept("CREATE TABLE", "CREATE OR REPLACE TABLE") && !p.has("SELECT", "TABLE", "VALUES")
 }
 
 // VaryingValue says why an expression or the body of a trigger can have another result in a replay, or returns "".

@@ -95,13 +95,15 @@ func missingObjects(t *testing.T, s *site) {
 	m := mysqlctl.Patiently(nil).MissingAt(t.Context(), login(s.source), login(s.replica), wait.Limit())
 	want := instance.Missing{Tables: []string{"d.v", "d.c", "d.c", "d.p"}, Names: []string{
 		"d.v", "procedure d.Book", "trigger d.audit", "event d.once", "event d.sweep",
-		"d.c foreign key (v) to d.p (id) ON DELETE CASCADE", "d.c foreign key (v) to d.p (id) that only the replica has",
+		"d.c foreign key (v) to d.p (id) ON DELETE CASCADE",
+		"d.c foreign key (v) to d.p (id) that only the replica has",
 		"d.c unique key (id) that only the replica has", "d.p unique key (name(9))",
 	}}
 	if !m.Complete() || !slices.Equal(m.Names, want.Names) || !slices.Equal(m.Tables, want.Tables) {
 		t.Errorf("got %+v, want %+v", m, want)
 	}
-	if out, err := s.node.Run("source", "switch", "r1"); err == nil || !strings.Contains(fmt.Sprint(out, err), "d.Book") {
+	out, err := s.node.Run("source", "switch", "r1")
+	if err == nil || !strings.Contains(fmt.Sprint(out, err), "d.Book") {
 		t.Fatalf("the switchover was not refused: %v\n%s", err, out)
 	}
 

@@ -28,7 +28,8 @@ var (
 	flavours       = flag.String("flavours", "mysql-9.7,mariadb-11.8", "flavours with commas between them")
 	replicaFlavour = flag.String("replica-flavour", "", "a newer flavour for the replica")
 	runs           = flag.Int("runs", 1, "comparisons of equal servers under load, for each flavour")
-	lag            = flag.Duration("lag", 100*time.Millisecond, "the longest time for which the applier stalls under load")
+	lag            = flag.Duration("lag", 100*time.Millisecond,
+		"the longest time for which the applier stalls under load")
 )
 
 func TestMain(m *testing.M) { rig.Main(m) }
