@@ -23,7 +23,7 @@ func TestDriftAdvice(t *testing.T) {
 	for d, want := range map[backups.Drifted]string{
 		{Server: "r1:3306", UUID: "u", Managed: "r1"}:           "data with `kingbus server rejoin r1 --rebuild",
 		{Server: "r1:3306", UUID: "server-id-2", Managed: "r1"}: "data as in docs/errant-transactions.md",
-		{Server: "r1:3306"}:                              "data. Then `kingbus backup create --from r1:3306`",
+		{Server: "r1:3306"}:                              "data. Then `kingbus backup create --from r1:3306 --despite",
 		{Server: "r2:3306", UUID: "u", Managed: "r2"}:    "has a new server_uuid, run `kingbus finding accept",
 		{Server: "r1:3306", UUID: "server-id-2"}:         "has a new server_id, run `kingbus finding accept",
 		{Server: "r1:3306", Managed: "r1", Source: true}: "application. Then run `kingbus finding accept",
