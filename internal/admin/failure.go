@@ -192,6 +192,7 @@ func knownOfData() []failure {
 		{api.CodeNotFound, slot.ErrNoSlot, "`kingbus slot list` shows the slots"},
 		{api.CodeConflict, slot.ErrExists, "choose another name, or drop that slot first"},
 		{api.CodeNotFound, variable.ErrNoVariable, "`kingbus config show` shows the variables"},
+		{api.CodeConflict, variable.ErrVetoed, ""},
 		{api.CodeNotFound, cluster.ErrNoMember, "`kingbus node list` shows the nodes"},
 		{
 			api.CodeNotFound,

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync/atomic"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/permission"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/internal/storage/archive/upload"
 )
@@ -26,6 +28,17 @@ type doors struct {
 func (n *Node) buildDoors() {
 	n.doors = &doors{section: meta.NewSection[*permission.Report](&n.reports, "doors")}
 	n.doors.section.Report(n.doors.own.Load)
+	n.variables.Vet = n.vetDoors
+}
+
+// vetDoors refuses values that would close the port or the link, because they apply to all nodes at once.
+func (n *Node) vetDoors(ctx context.Context, next variable.Values) error {
+	if next.PrimaryNetworks == "" && n.variables.Values().PrimaryNetworks != "" && n.port.Exposed() &&
+		!n.permissions.Allows(permission.Port) {
+		return errors.New("primary-listen would admit nobody without primary-networks. To admit everybody, run " +
+			"`kingbus config set primary-networks=0.0.0.0/0,::/0`")
+	}
+	return n.credentials.TryTLS(ctx, next.SourceTLS)
 }
 
 // watchDoors updates the report of this node. The leader then records the permissions, if it has a report of each

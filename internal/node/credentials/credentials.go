@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/logins"
 	"kingbus/internal/failover/trust"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/config"
@@ -64,6 +65,26 @@ func (c *Keeper) Rotate(ctx context.Context, password string) error {
 		return err
 	}
 	return c.changedByHand(ctx)
+}
+
+// TryTLS returns an error if the link can log in now, and could not with another value of source-tls. So a value that
+// may repair a link is never refused.
+func (c *Keeper) TryTLS(ctx context.Context, mode variable.SourceTLS) error {
+	_, permitted := c.Logins.TLS()
+	next := *c.Logins
+	next.TLS = func() (variable.SourceTLS, bool) { return mode, permitted }
+	setting, _, err := c.Follow.Setting()
+	now, then := c.Logins.SourceOf(setting), next.SourceOf(setting)
+	if err != nil || now.Host == "" || now.TLS == then.TLS {
+		return nil //nolint:nilerr // the status reports a setting that cannot be read
+	}
+	next.Dialer = &dialer.Dialer{Policy: trust.New(&next, c.Fleet.Store.Servers).Policy, Route: next.Route}
+	defer next.Dialer.Close()
+	if err := next.TryLink(ctx, setting); err != nil && c.Logins.TryLink(ctx, setting) == nil {
+		return fmt.Errorf("the link to the source would fail with the TLS mode %s, and commits with semi-sync would "+
+			"wait: %w. See docs/security.md#the-source", then.TLS, err)
+	}
+	return nil
 }
 
 // SharePassword stores the link's password for the managed servers that have the same account, and accept

@@ -68,6 +68,10 @@ func (d Definition) decodeText(raw []byte) (sql.Value, error) {
 
 // Store reads and changes the variables. It is safe for concurrent use.
 type Store struct {
+	// Vet returns why the values after a change would stop a running site. It may be nil, and must not change after
+	// the first use of the Store.
+	Vet func(ctx context.Context, next Values) error
+
 	settings meta.Keeper
 	own      Values
 	values   *meta.View[Values]
@@ -75,7 +79,7 @@ type Store struct {
 
 // NewStore returns a Store. own has the values from the node's own settings.
 func NewStore(settings meta.Keeper, own Values) *Store {
-	return &Store{settings, own, meta.NewView(settings, func(now meta.Settings) Values {
+	return &Store{settings: settings, own: own, values: meta.NewView(settings, func(now meta.Settings) Values {
 		v, _ := Effective(own, now) // the caller of Effective logs the error
 		return v
 	})}
@@ -145,7 +149,28 @@ func (s *Store) Reset(ctx context.Context, name string) error {
 	})
 }
 
+// ErrVetoed is returned for a change that Store.Vet has refused.
+var ErrVetoed = errors.New("nothing was changed")
+
+// after returns the values that would be in effect after a change.
+func (s *Store) after(do func(set map[string]json.RawMessage) error) (Values, error) {
+	set, err := decode(s.settings.Settings().Values[Key])
+	if err == nil {
+		err = do(set)
+	}
+	if err != nil {
+		return Values{}, err
+	}
+	return Effective(s.own, meta.Settings{Values: map[string]json.RawMessage{Key: meta.Encode(set)}})
+}
+
 func (s *Store) change(ctx context.Context, do func(set map[string]json.RawMessage) error) error {
+	if next, err := s.after(do); err == nil && s.Vet != nil { // the change itself returns an error of do
+		if err := s.Vet(ctx, next); err != nil {
+			// The cause is not wrapped, because a timeout would look like a change with an unknown outcome.
+			return fmt.Errorf("%w, because %s", ErrVetoed, err.Error())
+		}
+	}
 	return meta.Decide(ctx, s.settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		set, err := decode(now.Values[Key])
 		if err != nil {

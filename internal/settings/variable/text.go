@@ -11,7 +11,6 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/sql"
-	"kingbus/internal/raftlog/meta"
 )
 
 // Shown is a variable in the form of the HTTP API.
@@ -124,14 +123,7 @@ func (s *Store) Change(ctx context.Context, set map[string]string, reset []strin
 
 // After returns the values that would be in effect after a Change.
 func (s *Store) After(set map[string]string, reset []string) (Values, error) {
-	values, err := decode(s.settings.Settings().Values[Key])
-	if err == nil {
-		err = assign(values, set, reset)
-	}
-	if err != nil {
-		return Values{}, err
-	}
-	return Effective(s.own, meta.Settings{Values: map[string]json.RawMessage{Key: meta.Encode(values)}})
+	return s.after(func(values map[string]json.RawMessage) error { return assign(values, set, reset) })
 }
 
 func assign(values map[string]json.RawMessage, set map[string]string, reset []string) error {

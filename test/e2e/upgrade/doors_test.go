@@ -231,8 +231,10 @@ func (s *openSite) closeDoors() {
 	if command := s.awaitFindings(n, all...)["unverified_link"].Command; command != "" {
 		t.Errorf("`%s` would close the link to a source without TLS", command)
 	}
+	s.refuseChange(n, "would fail with the TLS mode pinned", "set", "source-tls=pinned")
 	rig.Execute(t, s.Source, "SET GLOBAL tls_version = 'TLSv1.3'; ALTER INSTANCE RELOAD TLS")
 	found := s.awaitFindings(n, all...)
+	s.refuseChange(n, "needs a CA", "set", "source-tls=verify-ca")
 
 	rig.AdviceOf(t, found["unverified_link"]).Choose("=pinned").Follow(n.Insisting(), nil)
 	s.AwaitOnLeader("a pinned link", func(st api.Status) bool {
@@ -256,8 +258,17 @@ func (s *openSite) closeDoors() {
 	s.awaitFindings(n)
 
 	// The permission has ended, so the port does not open again.
-	n.Insist("config", "reset", "primary-networks")
+	s.refuseChange(n, "would admit nobody", "reset", "primary-networks")
 	s.awaitPort(n, "other", false)
-	n.Insist("config", "set", "primary-networks="+s.hosts.All["app"].Address)
+}
+
+// refuseChange runs a command of `kingbus config` that would stop the site. The writer must go on.
+func (s *openSite) refuseChange(n *rig.Node, why string, args ...string) {
+	s.T.Helper()
+	out, err := n.Run(append([]string{"config"}, args...)...)
+	if err == nil {
+		s.T.Fatalf("%v was accepted: %s", args, out)
+	}
+	rig.Wants(s.T, out, "nothing was changed", why)
 	s.book.AwaitNext()
 }
