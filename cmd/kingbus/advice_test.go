@@ -92,11 +92,15 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
-var shellWord = regexp.MustCompile(`'[^']*'|\S+`)
+var (
+	shellWord = regexp.MustCompile(`'[^']*'|\S+`)
+	// moreFlags matches a flag after which a text can add others.
+	moreFlags = regexp.MustCompile(`(--force)` + unknownPart)
+)
 
 // faultOf returns why a command would not run, or "". It runs nothing.
 func faultOf(root *cobra.Command, command string, complete bool) string {
-	words := shellWord.FindAllString(command, -1)
+	words := shellWord.FindAllString(moreFlags.ReplaceAllString(command, "$1 "+unknownPart), -1)
 	if command == "checks privileges" || command == "checks locks" { // names in SQL, not advice
 		return ""
 	}
@@ -134,6 +138,7 @@ func faultOf(root *cobra.Command, command string, complete bool) string {
 
 // faultOfSettings returns what is wrong with the arguments of config set, or "".
 func faultOfSettings(args []string) string {
+	filled := strings.NewReplacer("+N", "+1", "NETWORKS", "10.0.1.0/24") // as the operator does
 	for _, arg := range args {
 		name, value, _ := strings.Cut(arg, "=")
 		if strings.Contains(name, unknownPart) {
@@ -143,7 +148,7 @@ func faultOfSettings(args []string) string {
 		if !known || name != d.Setting.Key {
 			return "it is not the name that works everywhere"
 		}
-		if _, _, err := setup.Assignments([]string{strings.Replace(arg, "+N", "+1", 1)}); err != nil &&
+		if _, _, err := setup.Assignments([]string{filled.Replace(arg)}); err != nil &&
 			!strings.Contains(value, unknownPart) {
 			return err.Error()
 		}

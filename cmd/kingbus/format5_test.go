@@ -320,7 +320,12 @@ func (s surface) addStoredComparisons(d *daemon) {
 }
 
 // storedBool and storedString spell values as expected.txt does, which is Python's way.
-func storedBool(b bool) string { return map[bool]string{true: "True", false: "False"}[b] }
+func storedBool(b bool) string {
+	if b {
+		return "True"
+	}
+	return "False"
+}
 
 func storedString(text string) string {
 	if !strings.Contains(text, "'") {

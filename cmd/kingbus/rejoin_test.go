@@ -67,6 +67,9 @@ func TestRejoin(t *testing.T) {
 				_, _ = w.Write([]byte("binlog"))
 				w.Header().Set(api.SizeTrailer, "6")
 			})
+			answer("GET /api/v1/servers/db1/rebuild", func() (int, any) {
+				return http.StatusOK, rejoin.Rebuild{From: "db2"}
+			})
 			asked := 0
 			answer("POST /api/v1/servers/db1/rebuild", func() (int, any) {
 				if saved, err := os.ReadFile("db1-surplus-2.binlog"); err != nil || string(saved) != "binlog" {

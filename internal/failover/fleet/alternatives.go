@@ -1,8 +1,6 @@
 package fleet
 
 import (
-	"strings"
-
 	"kingbus/internal/base/input"
 	"kingbus/internal/replication/source"
 )
@@ -35,8 +33,8 @@ func (a Alternatives) Advise(p source.Problem) string {
 	if p.Denied() && a.Prepare != "" {
 		p.Action += ". " + a.Prepare
 	}
-	if p.PowerLoss { // package source does not know what a failover can lose
-		p.Action = strings.Replace(p.Action, source.ForcedFailover, source.ForcedFailover+a.Despite, 1)
+	if p.PowerLoss && a.Despite != "" { // package source does not know what a failover can lose
+		p.Action = p.FailoverAction(a.Despite)
 	}
 	if p.PowerLoss && a.Automatic {
 		p.Action = "wait: kingbus replaces the source by itself"

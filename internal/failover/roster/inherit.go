@@ -24,7 +24,8 @@ func (s *Store) NoteCopying(ctx context.Context, to mysqlctl.Server, c Copying) 
 		stored, values := c, Change{}
 		stored.Began = time.Now().UTC()
 		if old := r.Of(to.Name).Copying; old.Rebuild == c.Rebuild {
-			if stored.Began = old.Began; old.Donor != c.Donor { // the copy that runs may have either donor
+			stored.Began = old.Began
+			if old.Donor != c.Donor { // the copy that runs may have either donor
 				stored.Donor, stored.Source = "", false
 			}
 		}

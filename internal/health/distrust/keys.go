@@ -177,7 +177,8 @@ func listed(values Settings, names map[string]string) (all []Record) {
 				r.Sound = with(nil, strings.ToLower(e.Other), e.Found)
 			}
 			all = append(all, r)
-			if r.UUID = e.Shown; e.Shown != "" {
+			r.UUID = e.Shown
+			if e.Shown != "" {
 				all = append(all, r)
 			}
 		}

@@ -138,7 +138,8 @@ func (t Table) Alias(uuid, shown string) Table {
 	}
 	known := map[string]string{}
 	maps.Copy(known, t.Known)
-	if delete(known, shown); uuid != shown && len(known) < maxRecords {
+	delete(known, shown)
+	if uuid != shown && len(known) < maxRecords {
 		known[shown] = uuid
 	}
 	t.Known = known

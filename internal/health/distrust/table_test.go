@@ -78,7 +78,10 @@ func TestDoubting(t *testing.T) {
 		taken := Copy{UUID: tc.uuid, Source: tc.source, From: hour(tc.taken), To: hour(tc.taken)}
 		for _, d := range table.Doubting(taken) {
 			if d.At(hour(tc.moment)) {
-				got = map[bool]string{false: "own", true: "replay"}[d.Replay]
+				got = "own"
+				if d.Replay {
+					got = "replay"
+				}
 			}
 		}
 		if got != tc.want {

@@ -102,7 +102,8 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		}
 		fit = append(fit, d)
 	}
-	if rivals := slices.Concat(fit, elsewhere); len(fit) > 0 {
+	rivals := slices.Concat(fit, elsewhere)
+	if len(fit) > 0 {
 		if err := c.awaitArchive(ctx, func(a *Archive) error { return a.markDiffering(ctx, rivals...) }); err != nil {
 			return nil, err
 		}

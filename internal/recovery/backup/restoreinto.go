@@ -91,7 +91,8 @@ func (a *Archive) RestoreInto(ctx context.Context, r Request, into Into) (o Outc
 	if o.Plan, err = c.next(ctx); err == nil {
 		err = r.refuse(o.Plan)
 	}
-	if o.Doubts = o.Plan.Doubts; err != nil || into.DryRun {
+	o.Doubts = o.Plan.Doubts
+	if err != nil || into.DryRun {
 		return o, err
 	}
 	if err := u.hold(ctx); err != nil {

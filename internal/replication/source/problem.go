@@ -48,6 +48,8 @@ type Problem struct {
 	Diverged bool
 	// PowerLoss means that the source may have lost the end of its binlog, and that Action advises a failover.
 	PowerLoss bool
+	// otherwise is the Action of a PowerLoss without that failover.
+	otherwise string
 	// Cut is how many bytes the source has lost then. It is 0 if it does not have the beginning of the same file.
 	Cut uint64
 	// At is the related position in the source's binlog, or zero.

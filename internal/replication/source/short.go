@@ -20,12 +20,15 @@ func explainShort(f *facts, s standing, refusal error) {
 	if i := f.index(s.at.File); i >= 0 && i < len(f.files)-1 {
 		p.Cut = s.at.Pos - f.files[i].size
 	}
-	p.Action = "after a power loss, `" + ForcedFailover + "` keeps all stored commits. " +
-		"After a restore, or without a managed replica: " + p.Action
+	p.otherwise = p.Action
+	p.Action = p.FailoverAction("")
 }
 
-// ForcedFailover is the command in the Action of a Problem with PowerLoss.
-const ForcedFailover = "kingbus source failover --force"
+// FailoverAction returns the Action of a Problem with PowerLoss, whose failover has further flags.
+func (p *Problem) FailoverAction(flags string) string {
+	return "after a power loss, `kingbus source failover --force" + flags + "` keeps all stored commits. " +
+		"After a restore, or without a managed replica: " + p.otherwise
+}
 
 // lostEnd reports whether the source's files end before the stream's position in a way that unsynced writes explain.
 func lostEnd(f *facts, s standing) bool {

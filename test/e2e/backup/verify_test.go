@@ -141,7 +141,8 @@ func (v *verifying) changeKey(db *mysqltest.Instance) {
 
 	var made backups.Manifest
 	create := append([]string{"backup", "create", "--from", alias + "," + v.source.Addr()}, v.login...)
-	if rig.Wants(v.T, v.run(0, &made, create...), refusal...); made.Server.Name != v.source.Addr() {
+	rig.Wants(v.T, v.run(0, &made, create...), refusal...)
+	if made.Server.Name != v.source.Addr() {
 		v.Fatalf("the backup is of %s", made.Server.Name)
 	}
 	search := slices.Concat([]string{"binlog", "search", "--server", alias, "--table", "d.quiet"}, v.login, v.archive)
@@ -160,7 +161,8 @@ func (v *verifying) changeKey(db *mysqltest.Instance) {
 		out, _ := v.node.Run(append(args, v.login...)...)
 		rig.Wants(v.T, out, refusal...)
 	}
-	if v.run(0, &made, append(create, "--accept-key", key)...); made.Server.Name != alias {
+	v.run(0, &made, append(create, "--accept-key", key)...)
+	if made.Server.Name != alias {
 		v.Fatalf("with --accept-key, the backup is of %s", made.Server.Name)
 	}
 	v.ask("server", "change", "db2", "--accept-key", key)

@@ -91,7 +91,8 @@ func (l *life) rotate() {
 	l.run(append(rotate, "--dry-run")...)
 	before := len(l.secrets)
 	l.run(rotate...)
-	if l.learnRotated(); len(l.secrets) != before+4 {
+	l.learnRotated()
+	if len(l.secrets) != before+4 {
 		l.Errorf("%d passwords are new, want those of four accounts", len(l.secrets)-before)
 	}
 }

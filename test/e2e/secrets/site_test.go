@@ -94,7 +94,8 @@ func startServer(t *testing.T, flavour mysqltest.Flavour, name string) *mysqltes
 	}}
 	if flavour.MariaDB() {
 		o.Env = []string{"UMASK=0644", "UMASK_DIR=0755"} // for mariadb-backup
-		if o.Args = guardedMaria; name == "db1" {
+		o.Args = guardedMaria
+		if name == "db1" {
 			o.Args = plainMaria
 		}
 	}

@@ -52,7 +52,8 @@ func (s *site) duringCommit(sql string) string {
 // rowsAfterRestore returns the rows of d.lost, and whether the restore has warned that InnoDB has lost some.
 func (s *site) rowsAfterRestore(clone string) (rows string, doubt bool) {
 	code, out, _ := s.try("restore", "into", clone, "--in-place", "--to=latest")
-	if doubt = strings.Contains(out, "whose rows InnoDB has lost"); code != map[bool]int{true: 9}[doubt] {
+	doubt = strings.Contains(out, "whose rows InnoDB has lost")
+	if doubt && code != 9 || !doubt && code != 0 {
 		s.Fatalf("got the exit code %d, and a doubt: %t", code, doubt)
 	}
 	rows = s.query(s.startOn(clone), "SELECT GROUP_CONCAT(id ORDER BY id) FROM d.lost")

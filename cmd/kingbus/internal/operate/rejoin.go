@@ -4,10 +4,8 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strings"
 
@@ -174,10 +172,8 @@ func (r rejoining) replaceData(ctx context.Context, cause error) error {
 	}
 	fmt.Fprintln(p.Stderr, cause)
 	plan, err := api.OpPlanRebuild.Call(ctx, r.c.Client, r.name)
-	failure, answered := errors.AsType[*api.Error](err)
-	older := answered && (failure.Status == http.StatusMethodNotAllowed || failure.Status == http.StatusNotFound)
-	// An older node has no plan. After any other error, the doubts about the donor are unknown.
-	if err == nil || older || r.rebuild && api.HasCode(err, api.CodeConflict) {
+	// After any other error, the doubts about the donor are unknown.
+	if err == nil || r.rebuild && api.HasCode(err, api.CodeConflict) {
 		if err := r.confirm(plan, cause); err != nil {
 			return err
 		}

@@ -171,7 +171,8 @@ func (s *session) columnNames(n lexer.TableName) (names []string) {
 
 // tryView returns the error with which the server refuses to read a view.
 func (s session) tryView(n lexer.TableName) error {
-	if s.rows("SELECT 1 FROM " + n.Quoted() + " WHERE FALSE"); wire.Alive(s.err) {
+	s.rows("SELECT 1 FROM " + n.Quoted() + " WHERE FALSE")
+	if wire.Alive(s.err) {
 		return s.err
 	}
 	return nil
