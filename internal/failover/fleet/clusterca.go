@@ -72,9 +72,18 @@ func planCA(file roster.CAFile, nodes map[string]*NodeCA) CAPlan {
 	return CAPlan{File: file}
 }
 
-// Unverifying returns the finding of a replica that does not verify the nodes. Loopback has no impostors.
+// Unverifying returns the finding of a replica that does not verify the nodes, or that tries and fails. Loopback has
+// no impostors.
 func (f *Fleet) Unverifying(l Listed) health.Findings {
 	st := l.Read()
+	if st.Channel.Own() && !st.Channel.Connected() && mysqlctl.FailsTLS(st.Channel) { // it still counts as replicating
+		return health.Findings{{
+			ID: "nodes_untrusted", Server: l.Name, Effects: health.Warning, Goals: []health.Goal{health.Failover},
+			Text: "it gets no binlog, because it cannot verify the node: " + st.Channel["Last_IO_Error"],
+			Next: "run `kingbus server install` on its machine, which repairs " + mysqlctl.ClusterCA(st.Channel) +
+				". If that file is intact, check which host responds at the node's address",
+		}}
+	}
 	if !st.Channel.Own() || mysqlctl.Verifies(st) || lookup.IsLoopback(st.Channel["Source_Host"]) {
 		return nil
 	}

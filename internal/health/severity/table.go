@@ -61,6 +61,7 @@ var clusterRows = []Row{
 	{"replicas_hold_commits", Critical, stops, "commits hang, because too few replicas acknowledge them"},
 	{"replicas_late", Warning, stops, "commits no longer wait for replicas, because those were too slow"},
 	{"not_managed", Info, beats, "kingbus cannot replace the source, because it does not manage it"},
+	{"nodes_untrusted", Warning, stops, "this replica gets no binlog, because it cannot verify the node"},
 	{"nodes_unverified", Info, beats, "this replica would send its password to an impostor of a node"},
 	{"no_replica", Info, beats, "there is no managed server that could replace the source"},
 	{"refused", Warning, stops, "kingbus would refuse a switchover to this server"},

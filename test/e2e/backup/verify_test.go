@@ -193,6 +193,10 @@ func (v *verifying) loseCA(db *mysqltest.Instance, file string) {
 		status := v.query(db, "SHOW REPLICA STATUS")
 		return wait.That(slices.Contains(status[0], "2026"), "%v", status)
 	})
+	wait.For(v, "the warning", rig.Paced(rig.CommandPause, func() error {
+		out, _ := v.node.Run("check") // the site does not reach all goals
+		return wait.That(strings.Contains(out, "[nodes_untrusted]"), "%s", out)
+	}))
 	v.ask("server", "rejoin", "db2")
 	v.must(os.Rename(file+".away", file))
 	v.ask("server", "change", "db2", "--cluster-ca", file)
