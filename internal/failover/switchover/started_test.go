@@ -246,10 +246,8 @@ func TestAddDuringUpgrade(t *testing.T) { bubble.Test(t, testAddDuringUpgrade) }
 
 func testAddDuringUpgrade(t *testing.T) {
 	c, r := newCluster(t, startFake(t, "db1", uuidOne))
-	whole := mysqlctl.Server{Name: "db2", Host: "h2", Port: 1, User: "u", Password: "p", UUID: uuidTwo}
-	limited := mysqlctl.Server{
-		Name: "db3", Host: "h3", Port: 1, User: "u", Password: "p", UUID: "u3", Unguarded: "its account lacks RELOAD",
-	}
+	whole, limited := startFake(t, "db2", uuidTwo).Server, startFake(t, "db3", uuidThree).Server
+	limited.Unguarded = "its account lacks RELOAD"
 	for _, tc := range []struct {
 		mysqlctl.Server
 		format  uint16

@@ -31,7 +31,8 @@ func TestSwitchDuringUpgrade(t *testing.T) {
 		k := &fakeCluster{}
 		k.status.Node.Format = tc.format
 		m := NewRunner(configOf(fleet.New(k, newStubHost(k), nil), nil)).parts()
-		if err := m.Add(t.Context(), mysqlctl.Server{Name: "r1", Host: "h", Port: 1, User: "u"}); err != nil {
+		server := mysqlctl.Server{Name: "r1", Host: "h", Port: 1, User: "u"}
+		if err := m.fleet.Store.AddServer(t.Context(), server); err != nil {
 			t.Fatal(err)
 		}
 		_, err := m.Start(t.Context(), tc.want, time.Now())

@@ -240,6 +240,7 @@ func testUsers(t *testing.T) {
 		t.Errorf("with the privilege: %s", got)
 	}
 	other := dial(t, r.addr, "plain", "p", wire.TLSRequired)
+	say(other, "SELECT 1") // a session is listed only after the response to its login
 	if got := say(root, fmt.Sprintf("KILL %d", other.Greeting().ConnectionID)); got != "" {
 		t.Errorf("KILL by the administrator: %s", got)
 	}
