@@ -27,6 +27,8 @@ type Restored struct {
 	Warnings []string
 	// Doubts are those that the plan could not know. They are also in Warnings.
 	Doubts restore.Doubts
+	// Remarks are the other Warnings that concern only some tables.
+	Remarks restore.Doubts
 	// Selection is set if only its tables have the rows of the moment.
 	Selection *table.Selection
 
@@ -188,6 +190,7 @@ func (c *choice) replay(ctx context.Context, r *Restored) error {
 		r.Plan.Replay.Seconds = (r.Plan.surveyed + time.Since(began)).Round(time.Millisecond).Seconds()
 	}
 	r.Warnings = append(r.Warnings, r.Doubts.Texts()...)
+	r.Doubts, r.Remarks = r.Doubts.Split()
 	return err
 }
 

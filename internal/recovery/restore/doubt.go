@@ -47,6 +47,19 @@ func (d Doubts) Texts() (texts []string) {
 	return texts
 }
 
+// Split returns the doubts that an operator must accept, and those without a Kind. The latter are only warnings,
+// because nothing points to a fault. A search in the binlog finds both.
+func (d Doubts) Split() (doubts, remarks Doubts) {
+	for _, doubt := range d {
+		if doubt.Kind == "" {
+			remarks = append(remarks, doubt)
+		} else {
+			doubts = append(doubts, doubt)
+		}
+	}
+	return doubts, remarks
+}
+
 // About returns the doubts that may concern a table, or a database if the name has no table.
 func (d Doubts) About(n lexer.TableName) Doubts {
 	return slices.DeleteFunc(slices.Clone(d), func(doubt Doubt) bool {

@@ -96,9 +96,11 @@ func renamed(tables []lexer.TableName, moves []scan.Move) (after []lexer.TableNa
 	return after
 }
 
+// doubts returns remarks: see Doubts.Split. Ordinary migrations build such indexes, few sessions choose their own
+// stopwords, and each replica has the same index as the replay.
 func (f *fulltexts) doubts() (all Doubts) {
 	for _, x := range f.built {
-		all = append(all, Doubt{Kind: "fulltext", GTIDs: x.gtids, Tables: x.tables, Text: fmt.Sprintf(
+		all = append(all, Doubt{GTIDs: x.gtids, Tables: x.tables, Text: fmt.Sprintf(
 			"a FULLTEXT index of %s may find other rows, because %s may have built it, and the binlog lacks the "+
 				"stopwords of that session. If it had its own innodb_ft_enable_stopword or "+
 				"innodb_ft_user_stopword_table, set the same, %s", x.names(), x.gtids[0], RebuildFulltext)})

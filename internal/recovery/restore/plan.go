@@ -191,7 +191,9 @@ func (r *Restorer) planFor(
 	}
 	replaces, err := g.doubtReplaces(ctx, c, st.Executed, children{})
 	doubts = append(doubts, replaces...)
-	p.Doubts, p.Warnings = append(p.Doubts, doubts...), append(p.Warnings, doubts.Texts()...)
+	p.Warnings = append(p.Warnings, doubts.Texts()...)
+	doubts, _ = doubts.Split()
+	p.Doubts = append(p.Doubts, doubts...)
 	return err
 }
 

@@ -140,7 +140,7 @@ func (m *memoryReplay) replayAll(ctx context.Context) (st looked, err error) {
 
 // explainApply adds to an ErrApply what may have caused it, and the next step.
 func (g Goal) explainApply(ctx context.Context, st looked, err error, doubts Doubts) error {
-	if len(doubts) > 0 {
+	if doubts, _ = doubts.Split(); len(doubts) > 0 {
 		err = fmt.Errorf("%w. Also, %s", err, some(doubts.Texts()))
 	}
 	if errors.As(err, new(*Refusal)) {

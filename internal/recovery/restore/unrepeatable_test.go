@@ -67,7 +67,8 @@ func TestPlanNamesStatements(t *testing.T) {
 	})
 }
 
-// TestFulltexts: the result says whether d.t gets a doubt. The backup has a FULLTEXT index in d.f.
+// TestFulltexts: the result says whether d.t gets a warning, which is never a doubt. The backup has a FULLTEXT index
+// in d.f.
 func TestFulltexts(t *testing.T) {
 	for statements, want := range map[string]bool{
 		"CREATE TABLE t (a TEXT, FULLTEXT (a))":                true,
@@ -90,8 +91,9 @@ func TestFulltexts(t *testing.T) {
 		for text := range strings.SplitSeq(statements, "; ") {
 			f.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{GNO: 1})
 		}
-		if got := f.doubts().About(lexer.TableName{Schema: "d", Table: "t"}); (len(got) > 0) != want {
-			t.Errorf("%s: got %v", statements, got)
+		doubts, remarks := f.doubts().About(lexer.TableName{Schema: "d", Table: "t"}).Split()
+		if len(doubts) > 0 || (len(remarks) > 0) != want {
+			t.Errorf("%s: got %v and %v", statements, doubts, remarks)
 		}
 	}
 }

@@ -27,7 +27,7 @@ var schemas = flag.Int("schemas", 0, "random schemas in TestBehaviour, on each s
 //  2. the source, after it has lost tables and got them back from that server
 //  3. a replica of the source, in its rows
 //
-// The binlog lacks the stopwords of a session. Where they matter, a doubt takes the place of the right result.
+// The binlog lacks the stopwords of a session. Where they matter, a warning takes the place of the right result.
 func TestBehaviour(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -83,7 +83,7 @@ func (s *site) behave(first, n int) {
 	}
 	s.Logf("%d schemas; foreign keys have refused %d changes of parents", n, refused)
 	s.awaitArchive()
-	outcome := s.restore(backup, "--to", "latest", "--despite", "fulltext")
+	outcome := s.restore(backup, "--to", "latest")
 	whole := s.start("whole", outcome.Dir, "--default-time-zone="+zone, "--innodb-strict-mode=OFF")
 	if !s.flavour.MariaDB() {
 		s.query(s.source, "SET GLOBAL sql_require_primary_key = ON")
@@ -97,10 +97,10 @@ func (s *site) behave(first, n int) {
 		for _, name := range requests {
 			doubts = append(doubts, s.restoreTable(whole, name)...)
 		}
-		inReplay := strings.Contains(fmt.Sprint(outcome.Doubts), "FULLTEXT index of `"+c.name+"`.`docs`")
+		inReplay := strings.Contains(fmt.Sprint(outcome.Warnings), "FULLTEXT index of `"+c.name+"`.`docs`")
 		onReplicas := strings.Contains(fmt.Sprint(doubts), "on replicas, a FULLTEXT index")
 		if inReplay != c.replayed || onReplicas != (c.ownStopwords && !c.replayed) {
-			s.Errorf("%s has the doubts %v and %v", c.name, outcome.Doubts, doubts)
+			s.Errorf("%s has the warnings %v, and the doubts %v", c.name, outcome.Warnings, doubts)
 		}
 	}
 	s.follow(whole)

@@ -283,7 +283,8 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 		fmt.Fprintln(t.out.Steps(), "replayed only the rows of", someTables(old.Plan.Replay.Tables))
 	}
 	t.findLater(ctx, from, old.Plan)
-	printWarnings(t.out.Steps(), old.Warnings, old.Doubts)
+	printWarnings(t.out.Steps(), old.Warnings, slices.Concat(old.Doubts, old.Remarks))
+	printWarnings(t.out.Steps(), t.concerning(old.Remarks).Texts(), nil)
 	t.result.Plan, t.wanted.Donor = old.Plan, old.Plan.OtherDonor(t.source)
 	t.result.Plan.Warnings = slices.Concat(old.Plan.Warnings, old.Warnings)
 	replayed := slices.DeleteFunc(t.concerning(old.Doubts), func(d restore.Doubt) bool {
