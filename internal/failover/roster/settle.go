@@ -36,11 +36,13 @@ func (c Result) right(x distrust.Record) distrust.Scope {
 }
 
 // disproved returns the tables of a record that a comparison with another server has cleared. That server proves
-// nothing about a table for which it has the same doubt, or about which a backup test blames both.
+// nothing about a table for which it has the same doubt, or about which a backup test blames both. A source is not
+// cleared by a replica that may have made the same mistake.
 func (r *Roster) disproved(x distrust.Record, other string, c Result) distrust.Scope {
 	right := c.right(x)
 	for _, its := range r.Wrong.Open(other) {
-		if its.Shares(x) || its.Reason == distrust.Tested && x.Reason == distrust.Tested {
+		blamed := its.Reason == distrust.Tested && x.Reason == distrust.Tested
+		if its.Shares(x) || blamed || x.IsOf(c.Source) && its.Resembles(x) {
 			right = distrust.Scope{Tables: slices.DeleteFunc(slices.Clone(right.Tables), its.Has)}
 		}
 	}
@@ -69,7 +71,9 @@ func (r *Roster) settleRecords(values Change, c Result) Change {
 	}
 	return r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table {
 		for _, x := range r.Wrong.Records {
-			if right, found := ended[x.ID]; found {
+			if right, found := ended[x.ID]; found && x.IsOf(c.Replica) {
+				t = t.Equalled(x, right, c.Source, now)
+			} else if found {
 				t = t.EndTables(x.ID, right, now)
 			}
 		}

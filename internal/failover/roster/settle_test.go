@@ -52,3 +52,29 @@ func TestSettleRecords(t *testing.T) {
 		}
 	}
 }
+
+// TestTwoReplicas: after a failover, the new source and another replica can have the same wrong rows. Only the old
+// source can end that doubt.
+func TestTwoReplicas(t *testing.T) {
+	for _, reason := range []distrust.Reason{distrust.OwnValues, distrust.Unreplicated} {
+		var table distrust.Table
+		for _, uuid := range []string{"r1", "r2"} {
+			scope := distrust.Scope{Tables: []string{"d.t"}}
+			table = table.Suspect(distrust.Record{Reason: reason, UUID: uuid, Origin: uuid, Scope: scope}, time.Now())
+		}
+		for i, step := range []struct{ replica, want string }{
+			{"r2", "1 1 0"}, {"r2", "1 1 0"}, {"old", "0 1 1"}, {"r2", "0 0 0"},
+		} {
+			c := Result{Source: "r1", Replica: step.replica, Began: time.Now(), Settled: map[string][]string{}}
+			for _, x := range table.Records {
+				c.Settled[x.ID] = x.Tables
+			}
+			r := Read(meta.Settings{Values: Change{formats.DistrustKey: table.Encode(time.Now())}})
+			table = distrust.Read(r.settleRecords(Change{}, c))
+			got := fmt.Sprint(len(table.Open("r1")), len(table.Open("r2")), len(table.SuspectBeyond("r2", "r1")))
+			if got != step.want {
+				t.Errorf("%s, comparison %d: got %s, want %s", reason, i+1, got, step.want)
+			}
+		}
+	}
+}

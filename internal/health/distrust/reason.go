@@ -66,6 +66,8 @@ const (
 	suspect
 	// verified: each backup and each restore checks for this fault itself, so the record gives no doubt.
 	verified
+	// replicated: all replicas get the reason at once, and may then have the same wrong rows, or different ones.
+	replicated
 )
 
 // reasons has a row for each reason. The text is what a server of that reason has done or shown.
@@ -85,8 +87,8 @@ var reasons = map[Reason]struct {
 	Tested:       {ownKey | unlogged, "a backup test has found different rows"},
 	Missing:      {unlogged, "it has caught up, but lacks objects of the source"},
 	Unlogged:     {unlogged, "a backup test has found changes that are in no binlog"},
-	Unreplicated: {suspect, "a backup test has found changes at its source that are in no binlog"},
-	OwnValues:    {sudden | suspect, "it has applied DDL that gives each server its own values"},
+	Unreplicated: {suspect | replicated, "a backup test has found changes at its source that are in no binlog"},
+	OwnValues:    {sudden | suspect | replicated, "it has applied DDL that gives each server its own values"},
 	Restored:     {suspect, "it comes from a restore that had a doubt"},
 	Copied:       {sudden | suspect, "it is a copy of a server that may have wrong rows"},
 	Merged:       {unlogged, "kingbus has found more faults of servers than it can keep apart"},
