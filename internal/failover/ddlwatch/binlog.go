@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
@@ -139,6 +140,11 @@ func (r *reading) note(ctx context.Context, tx *scan.Transaction, ddl *step) err
 		return nil
 	}
 	source, _ := r.Fleet.LastSource() // without one, each server is a replica
+	for _, s := range r.Fleet.Now().Managed() {
+		if history.Writes(s.UUID, tx.GTID.SID) { // it may have been replaced before a leader has read this
+			source = s
+		}
+	}
 	r.at = tx.End
 	err := r.keep(ctx, func(now *roster.Roster, t distrust.Table, at time.Time) distrust.Table {
 		since := slices.MinFunc([]time.Time{tx.Time, at}, time.Time.Compare) // a session can set any timestamp

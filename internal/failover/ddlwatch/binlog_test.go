@@ -17,9 +17,12 @@ import (
 
 const replicaUUID = "00000000-0000-0000-0000-0000000000aa"
 
-type host struct{ fleet.Host }
+type host struct {
+	fleet.Host
+	source string
+}
 
-func (host) Source() string { return "db1:3306" }
+func (h host) Source() string { return h.source }
 
 // site is a cluster that manages the source db1 and the replica r1.
 type site struct {
@@ -33,7 +36,7 @@ type site struct {
 func newSite(t *testing.T) *site {
 	s := &site{T: t, stream: historytest.Empty(t), writer: historytest.NewWriter(t)}
 	s.Watcher = Watcher{
-		Fleet: fleet.New(s.stream, host{}, nil), Binlog: &catalogue.Catalogue{Stream: s.stream},
+		Fleet: fleet.New(s.stream, host{source: "db1:3306"}, nil), Binlog: &catalogue.Catalogue{Stream: s.stream},
 		Log: slog.New(slog.DiscardHandler),
 	}
 	for name, uuid := range map[string]string{"db1": historytest.SourceUUID, "r1": replicaUUID} {
@@ -136,6 +139,18 @@ func TestPurgedPosition(t *testing.T) {
 		if err := s.Fleet.Store.NoteDDL(t.Context(), binlog.Position{File: "binlog.000000", Pos: 4}, nil); err != nil {
 			t.Fatal(err)
 		}
+		if got := s.lead(); got != "d.t" {
+			t.Errorf("got %q", got)
+		}
+	})
+}
+
+// TestAfterFailover: the server that has replicated the DDL is suspect, even if it is the source by now.
+func TestAfterFailover(t *testing.T) {
+	historytest.InBubble(t, func(t *testing.T) {
+		s := newSite(t)
+		s.write("ALTER TABLE t ADD id SERIAL")
+		s.Fleet = fleet.New(s.stream, host{source: "r1:3306"}, nil)
 		if got := s.lead(); got != "d.t" {
 			t.Errorf("got %q", got)
 		}
