@@ -23,7 +23,7 @@ func TestModelDiffer(t *testing.T) {
 		w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 		w.playRejoins(ctx, variable.RejoinRebuild, []func(context.Context, *machine){
 			w.differingIsAvoided, w.differingWaits, w.differingNeedsWord, w.handoverAvoidsDiffering, w.suspectTakesOver,
-			w.suspectHandover, w.differingIsRebuilt,
+			w.suspectHandover, w.suspectTooLate, w.differingIsRebuilt,
 		})
 	})
 }
@@ -154,6 +154,22 @@ func (w *world) suspectHandover(ctx context.Context, source *machine) {
 	w.expect(done.To != "" && strings.Contains(done.Reason, "may have wrong rows in d.t"), "%+v", done)
 	w.locked(others[0].restart)
 	end()
+}
+
+// suspectTooLate: a switchover names a doubt that has begun after its check.
+func (w *world) suspectTooLate(ctx context.Context, source *machine) {
+	to := w.replicas(source, func(m *machine) { m.quiet, source.quiet = true, true })[0]
+	store, ends := w.leading().parts().Store, make(chan func())
+	go func() {
+		now, err := store.Now(), ctx.Err()
+		for err == nil && (!now.Switching() || now.Last().Step == roster.StepCheck) {
+			now, err = store.Await(ctx, now.Revision)
+		}
+		ends <- w.suspect(ctx, "late", to)
+	}()
+	sw := w.finish(ctx, roster.Switch{To: to.Name, Seconds: 10})
+	w.expect(sw.Step == roster.StepDone && strings.Contains(sw.Error, "may have wrong rows in d.t"), "%+v", sw)
+	(<-ends)()
 }
 
 // differingIsRebuilt: the server with the finding has become the source. Only its own copy ends the difference, and

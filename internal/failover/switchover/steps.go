@@ -290,7 +290,10 @@ func (r *Runner) attachOld(ctx context.Context, sw *roster.Switch, old, source m
 	if crash := r.fleet.Now().Relaxed(source.UUID).Crash; crash.ID != "" {
 		others = fmt.Errorf("%s: %s: see `kingbus check`", source.Name, crash.Finding(source.Name, source.Maria()).Text)
 	}
-	if remark := suspectRemark(r.fleet.Now(), source, old); remark != "" && sw.Failover {
+	// A migration can end while a switchover waits for it, which is too late for a refusal.
+	unaccepted := sw.Failover || !sw.Promoted && !sw.Overrules(health.SuspectTables) &&
+		!sw.Overrules(health.UnverifiedCopy) && !sw.Overrules(health.CrashedTables)
+	if remark := suspectRemark(r.fleet.Now(), source, old); remark != "" && unaccepted {
 		others = errors.Join(others, errors.New(remark))
 	}
 	if found := r.fleet.Differing(source); len(found) > 0 && (sw.Failover || !sw.Overrules(health.RowsDiffer)) {
