@@ -10,6 +10,9 @@ import (
 // MissingTables is the code for a replica that lacks tables or other objects of the source.
 const MissingTables = "missing_tables"
 
+// ProgramsNotCompared is the code for a server whose routines, triggers or events an account may not list.
+const ProgramsNotCompared = "programs_not_compared"
+
 // OfDefinitions returns the findings for the result of instance.MissingAt. They are no row of rules, because only
 // commands that can wait compare two servers in that way.
 func OfDefinitions(name string, m instance.Missing, accepted Accepted) (all Findings) {
@@ -33,7 +36,7 @@ func OfDefinitions(name string, m instance.Missing, accepted Accepted) (all Find
 		f.Next = "run `kingbus server prepare` again, or grant that privilege. It shows no rows"
 	}
 	return slices.Concat(all, when(m.Unknown != "", f), when(len(m.Unseen) > 0, Finding{
-		ID: "programs_not_compared", Server: name, Goals: []Goal{Failover}, Effects: Remark, Unknown: true,
+		ID: ProgramsNotCompared, Server: name, Goals: []Goal{Failover}, Effects: Remark, Unknown: true,
 		Text: "it is unknown whether it has all " + strings.Join(m.Unseen, " and ") + " of the source, because the " +
 			"account may not list them",
 		Next: "run `kingbus server prepare` again, which grants kingbus the privileges for that",

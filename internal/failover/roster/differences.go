@@ -39,7 +39,7 @@ type Difference struct {
 }
 
 // MaxTables limits Difference.Tables.
-const MaxTables = 50
+const MaxTables = distrust.MaxTables
 
 // Beyond maxDifferences, the oldest one whose server is no longer managed makes room.
 const maxDifferences = 20

@@ -25,9 +25,11 @@ func (c *creation) missingAt(ctx context.Context, d *donor, all []*donor) (lacks
 	c.Progress("comparing the tables of "+d.Name+" and "+all[i].Name, "", 0, 0)
 	missing := mysqlctl.Patiently(c.Dialer).MissingAt(ctx, all[i].Server, d.Server, definitionsTime)
 	for _, f := range health.OfDefinitions("NAME", missing, nil) {
-		if f.ID != health.MissingTables {
+		switch {
+		case f.ID == health.ProgramsNotCompared: // the account for backups never sees them, but the leader does
+		case f.ID != health.MissingTables:
 			c.Progress(d.Name+": "+f.Text, "", 0, 0)
-		} else if !slices.Contains(d.intended, f.Acceptance().Digest) {
+		case !slices.Contains(d.intended, f.Acceptance().Digest):
 			lacks = roster.Clip(f.Text)
 		}
 	}
