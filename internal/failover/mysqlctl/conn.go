@@ -16,6 +16,7 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/passwordsql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/source"
 )
@@ -54,6 +55,22 @@ type login struct {
 	dialer *dialer.Dialer
 	target dialer.Target
 	cfg    wire.ClientConfig
+}
+
+// Exec keeps the password of a statement out of the server's query logs.
+func (c binlogClient) Exec(ctx context.Context, sql string) (wire.OK, error) {
+	if err := passwordsql.Hide(ctx, c.Client, sql); err != nil {
+		return wire.OK{}, err
+	}
+	return c.Client.Exec(ctx, sql)
+}
+
+// ExecAll does the same for several statements.
+func (c binlogClient) ExecAll(ctx context.Context, statements ...string) error {
+	if err := passwordsql.Hide(ctx, c.Client, statements...); err != nil {
+		return err
+	}
+	return c.Client.ExecAll(ctx, statements...)
 }
 
 // CollationAfterLogin implements instance.Relogin.

@@ -64,6 +64,9 @@ func (p *Plan) add(step Step) {
 
 // addAt adds a step at a server. statements do the same by hand as run.
 func (p *Plan) addAt(s *server, what string, statements []string, run func(context.Context, Operator) error) {
+	if s.MariaDB() {
+		statements = append(passwordsql.LogsOff(statements...), statements...)
+	}
 	p.add(Step{Server: s.Name, Address: s.Address(), What: what, secret: statements, run: run})
 }
 

@@ -3,7 +3,7 @@
 //
 // MySQL replaces a password by its hash before it logs a statement. MariaDB logs the statement as it was sent, so it
 // gets the hash. If it refuses hashes, the statement must stay out of the binlog. If that is impossible too, there
-// is no statement.
+// is no statement. Hide keeps the remaining plain text out of the query logs.
 package passwordsql
 
 import (

@@ -154,7 +154,7 @@ func (t Traits) LoginSQL(a account.Account, password passwordsql.Clause) []strin
 		grant(account.Select, g.SQL())
 	}
 	if password.Unlogged { // also the grants, which would stop a replica that lacks the user
-		return instance.State{}.Unlogged(all...)
+		return append(passwordsql.LogsOff(all...), instance.State{}.Unlogged(all...)...)
 	}
 	return all
 }

@@ -28,7 +28,7 @@ func (s *site) refuses(args ...string) {
 	}
 }
 
-// TestStrictValidation: servers that refuse hashes get their accounts outside of the binlog.
+// TestStrictValidation: servers that refuse hashes get their accounts outside of the binlog and the query logs.
 func TestStrictValidation(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -44,7 +44,12 @@ func TestStrictValidation(t *testing.T) {
 	rig.Wants(t, s.run("user", "reads-sql", "cdc"), "each replica")
 	s.printed.Reset()
 	for _, db := range s.servers {
-		rig.Execute(t, db, strings.Join(sql.Statements, "; "))
+		session, err := db.Session(t.Context())
+		s.must(err)
+		for _, statement := range sql.Statements { // one at a time, as the client sends them
+			s.must(session.Exec(t.Context(), statement))
+		}
+		s.must(session.Close())
 		rig.AwaitValue(t, db, "SELECT COUNT(*) FROM mysql.user WHERE user REGEXP '^kingbus_|cdc_reads'", "3")
 	}
 	s.refuses(s.asDBA("server", "rotate-password")...)
@@ -52,7 +57,9 @@ func TestStrictValidation(t *testing.T) {
 	rig.Execute(t, db1, "INSERT INTO d.t VALUES ('after leaving')")
 	rig.AwaitValue(t, db2, "SELECT COUNT(*) FROM d.t", "1")
 	s.learn(s.node.KeyFile(keys.MySQLPasswordFile), s.node.KeyFile("replicator.pw"), s.path("backup.pw"))
-	s.checkNoLeak(s.binlogs())
+	all := s.binlogs()
+	s.addQueryLogs(all)
+	s.checkNoLeak(all)
 }
 
 // TestGalera: Galera logs each account statement. So it gets hashes, or nothing.

@@ -77,10 +77,19 @@ func (s *site) learnRotated() {
 	}
 }
 
+// The query logs of each server are in its data directory, and get all statements.
+var (
+	queryLogs     = []string{"general.log", "slow.log"}
+	logEverything = []string{
+		"--general-log", "--general-log-file=general.log",
+		"--slow-query-log", "--slow-query-log-file=slow.log", "--long-query-time=0",
+	}
+)
+
 // The options of a MariaDB before `kingbus server prepare`, and with the lines that it asks for. The first ones
 // matter, because the command logs its statements only while commits do not wait.
 var (
-	plainMaria   = []string{"--log-slave-updates", "--innodb-log-file-size=32M"}
+	plainMaria   = append([]string{"--log-slave-updates", "--innodb-log-file-size=32M"}, logEverything...)
 	guardedMaria = append([]string{
 		"--read-only", "--rpl-semi-sync-master-enabled", "--rpl-semi-sync-master-timeout=4294967295",
 		"--rpl-semi-sync-master-wait-point=AFTER_SYNC", "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
@@ -89,9 +98,9 @@ var (
 
 // startServer starts a server with an administrator. db1 is the source.
 func startServer(t *testing.T, flavour mysqltest.Flavour, name string) *mysqltest.Instance {
-	o := mysqltest.Options{Name: name, Flavour: flavour, Persist: true, Own: true, Args: []string{
+	o := mysqltest.Options{Name: name, Flavour: flavour, Persist: true, Own: true, Args: append([]string{
 		"--performance-schema-max-stage-classes=300", "--innodb-redo-log-capacity=8M",
-	}}
+	}, logEverything...)}
 	if flavour.MariaDB() {
 		o.Env = []string{"UMASK=0644", "UMASK_DIR=0755"} // for mariadb-backup
 		o.Args = guardedMaria
@@ -103,6 +112,11 @@ func startServer(t *testing.T, flavour mysqltest.Flavour, name string) *mysqltes
 	mysqltest.Readable(t, db)
 	rig.Execute(t, db, "SET sql_log_bin = 0; "+createDBA+
 		"; CREATE DATABASE d; CREATE TABLE d.t (a CHAR(40) PRIMARY KEY)")
+	for _, name := range queryLogs { // the test itself has logged a password
+		if err := os.Truncate(filepath.Join(db.DataDir, name), 0); err != nil {
+			t.Fatal(err)
+		}
+	}
 	return db
 }
 
@@ -219,6 +233,15 @@ func (s *site) binlogs() places {
 		all.add("archived binlog", f.Name, s.onArchive("archive", "get", f.Name, "--out", "-"))
 	}
 	return all
+}
+
+// addQueryLogs adds the general and slow query logs of the servers.
+func (s *site) addQueryLogs(to places) {
+	for _, db := range s.servers {
+		for _, name := range queryLogs {
+			to.add(name, "of "+db.Name, s.read(filepath.Join(db.DataDir, name)))
+		}
+	}
 }
 
 func (s *site) read(file string) string {
