@@ -46,6 +46,12 @@ func (l *life) setUp() {
 	archive := l.path("archive")
 	l.must(os.Mkdir(archive, 0o755))
 	l.cluster = rig.NewInstalledCluster(l.T, l.dir, "--archive", "file://"+archive, "--reads")
+	for _, n := range l.cluster.Nodes {
+		if n.Installing == "" {
+			l.Errorf("the output of init or join on %s is missing", n.Name)
+		}
+		l.printed.WriteString(n.Installing)
+	}
 	l.node = l.cluster.Nodes["n1"].Process
 	l.archive = []string{"--archive", "file://" + archive, "--archive-identity-file", l.node.KeyFile("archive.key")}
 	l.run(l.prepare()...)
@@ -150,6 +156,7 @@ func (l *life) search() {
 	for _, db := range l.servers {
 		all.add("log", db.Name, l.read(db.ErrorLog))
 	}
+	l.addQueryLogs(all)
 	all.add("printed output", "", l.printed.String())
 	l.must(os.WriteFile(l.path("canary"), []byte(canary), 0o600))
 	l.must(os.Chmod(l.path("canary"), 0o644))
@@ -159,7 +166,9 @@ func (l *life) search() {
 
 	l.secrets = map[string]string{canary: "the canary"}
 	found := l.leaks(all)
-	for _, kind := range []string{"archived binlog", "binlog of db1", "binlog of db2", "log", "printed", "open file"} {
+	for _, kind := range append([]string{
+		"archived binlog", "binlog of db1", "binlog of db2", "log", "printed", "open file",
+	}, queryLogs...) {
 		if !slices.ContainsFunc(found, func(leak string) bool { return strings.HasPrefix(leak, kind) }) {
 			l.Errorf("the search misses the canary in: %s", kind)
 		}

@@ -38,6 +38,8 @@ type Node struct {
 	address string // peer address that it advertises: Listen, or a proxy of the network
 	// PrimaryListen is the address for applications, in a cluster of NewForwardingCluster.
 	PrimaryListen string
+	// Installing is all that init or join has printed, in a cluster of NewInstalledCluster.
+	Installing string
 }
 
 // NewCluster starts a cluster that follows src, and waits until it is ready.

@@ -85,7 +85,11 @@ func (n *Node) pipe(input string, args ...string) string {
 	var out string
 	wait.For(n.T, "kingbus "+args[0]+" on "+n.Name, Paced(CommandPause, func() (err error) {
 		cmd := Command(ctx, n.T, append(args, "--config", n.Config)...)
-		out, err = launch.Output(child.Through(n.Host.Through(), cmd), input)
+		cmd = child.Through(n.Host.Through(), cmd)
+		out, err = launch.Output(cmd, input)
+		if args[0] == "init" || args[0] == "join" {
+			n.Installing += fmt.Sprint(cmd.Stdout, cmd.Stderr) // Output has made them strings.Builders
+		}
 		return err
 	}))
 	return out
