@@ -11,7 +11,7 @@ import (
 
 // Parts are the parts of a state that the rules need for a server in any role, and with any account.
 const Parts = instance.Settings | instance.GTIDs | instance.Channels | instance.Applier | instance.Privileges |
-	instance.Plugins | instance.Start | instance.BinlogFilter
+	instance.Plugins | instance.Start | instance.BinlogFilter | instance.Zone
 
 // Case is a server to judge. A rule is skipped if its part of the state was not requested.
 type Case struct {

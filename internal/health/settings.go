@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -35,11 +36,17 @@ func storingValue(s *instance.State, name string) string {
 
 // storesOtherData reports whether a difference in a variable changes what applications store.
 func (c *Case) storesOtherData(name string) bool {
+	if name == machineZone && c.knowsMachineZones() {
+		return c.MachineZone != c.Source.MachineZone
+	}
 	if !slices.Contains(StoringVariables(), name) || c.differs(name) == "" {
 		return false
 	}
 	return storingValue(&c.State, name) != storingValue(c.Source, name)
 }
+
+// knowsMachineZones reports whether the offsets of both machines are known. Otherwise, their abbreviations count.
+func (c *Case) knowsMachineZones() bool { return c.MachineZone != "" && c.Source.MachineZone != "" }
 
 // usesOtherMachineZone reports whether the replica would be in another zone even with the time_zone of the source.
 func (c *Case) usesOtherMachineZone() bool {
@@ -66,12 +73,16 @@ func otherSettings(c *Case) (all Findings) {
 			Next:   "give both the same value, or applications behave differently after a switchover. " + optionsAdvice,
 			Detail: name + " = " + c.Variables[name] + " after " + c.Source.Variables[name], spares: promotion,
 		}
+		if name == machineZone && c.knowsMachineZones() {
+			f.Text = fmt.Sprintf("its system_time_zone '%s' has the offsets %s in January and July, and the source's "+
+				"'%s' has %s", c.Variables[name], c.MachineZone, c.Source.Variables[name], c.Source.MachineZone)
+		}
 		switch {
 		case f.Text == "":
 			continue
 		case sysvar.Is(name, sysvar.Secret):
 			f.Text = "its " + name + " differs from that of the source"
-		case name == machineZone: // an acceptance must outlast the summer
+		case name == machineZone: // an acceptance must outlast the summer, and the loss of the offsets
 			f.Detail = name + " = " + storingValue(&c.State, name) + " after " + storingValue(c.Source, name)
 			f.Next, f.spares = "new rows would get other times, and no failover can change that. Give its machine "+
 				"the zone of the source's with timedatectl, and restart the server", 0

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -24,6 +25,9 @@ func TestOtherSettings(t *testing.T) {
 		{"system_time_zone=EST", "system_time_zone=CDT", "switchover failover []"},
 		{"system_time_zone=EST", "system_time_zone=EDT", "[]"},
 		{"system_time_zone=BST", "system_time_zone=GMT", "[]"},
+		{"system_time_zone=IST", "system_time_zone=GMT", "[]"},
+		{"system_time_zone=-03", "system_time_zone=-04", "[]"},
+		{"system_time_zone=GMT", "system_time_zone=UTC", "switchover failover []"},
 		{"system_time_zone=AEDT", "system_time_zone=AEST", "[]"},
 	} {
 		s := newSite(true)
@@ -40,6 +44,17 @@ func TestOtherSettings(t *testing.T) {
 		if got != tc.want {
 			t.Errorf("%s after %s: got %s, want %s", tc.replica, tc.source, got, tc.want)
 		}
+	}
+}
+
+// TestSameAbbreviation: IST is both in Ireland and in India.
+func TestSameAbbreviation(t *testing.T) {
+	s := newSite(true)
+	s.source.Set("system_time_zone=IST")
+	s.it.Set("system_time_zone=IST").Country = "India"
+	got := s.judge(t).With(BlocksFailover).Line()
+	if !strings.Contains(got, "+05:30/+05:30") || !strings.Contains(got, "+00:00/+01:00") {
+		t.Errorf("got %q", got)
 	}
 }
 

@@ -44,6 +44,8 @@ func (f *Fleet) LastState(s mysqlctl.Server) instance.State {
 	maps.Copy(variables, last.Variables)
 	maps.Copy(variables, f.Now().Source.Values(s.UUID))
 	st := instance.Of(variables, s.Maria())
+	st.MachineZone = cmp.Or(variables[roster.MachineZone], f.poller.zones.get(s))
+	delete(variables, roster.MachineZone)
 	st.Version, st.SemiSync = last.Version, st.SemiSync || known && stored.SemiSync || f.Host.Link().SemiSync
 	if !f.poller.filters.get(s).Restore(&st) {
 		st.Known |= instance.BinlogFilter // then a replica without a filter is the safe choice
@@ -59,6 +61,9 @@ func (f *Fleet) KeepValues(ctx context.Context, s mysqlctl.Server, linked func(*
 		if value, has := now.Source.Variables[name]; has {
 			values[name] = value
 		}
+	}
+	if zone := cmp.Or(f.poller.zones.get(s), f.Now().Source.Values(s.UUID)[roster.MachineZone]); zone != "" {
+		values[roster.MachineZone] = zone
 	}
 	if now.Node.Format < formats.SourceValues || maps.Equal(values, f.Now().Source.Values(s.UUID)) {
 		return nil

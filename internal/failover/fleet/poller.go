@@ -18,6 +18,7 @@ type poller struct {
 	pool    mysqlctl.Pool
 	filters byServer[instance.LastFilter]
 	users   byServer[instance.LastUsers]
+	zones   byServer[string] // the last known State.MachineZone
 	clients clients
 	late    sync.Map // a lateBinlog by address
 	// comparing has a value for each running MissingTables.
@@ -56,6 +57,9 @@ func (r Reader) Read(ctx context.Context, s mysqlctl.Server, parts instance.Part
 		st, err = instance.Read(ctx, c, first)
 		return err
 	})
+	if st.MachineZone != "" {
+		r.fleet.poller.zones.set(s, st.MachineZone)
+	}
 	if err == nil && parts&instance.BinlogFilter != 0 {
 		err = r.addFilter(ctx, s, &st)
 	}

@@ -49,6 +49,9 @@ type SourceValues struct {
 	Values map[string]string `json:"values"`
 }
 
+// MachineZone is the name of instance.State.MachineZone in SourceValues.Values.
+const MachineZone = "machine_zone"
+
 // Values returns the stored variables if they are those of the server with a server_uuid.
 func (s *Source) Values(uuid string) map[string]string {
 	if !strings.EqualFold(s.values.UUID, uuid) {

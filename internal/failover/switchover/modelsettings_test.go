@@ -23,6 +23,7 @@ func TestModelSettings(t *testing.T) {
 		w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 		w.playRejoins(ctx, variable.RejoinRewind, []func(context.Context, *machine){
 			w.zoneRefusesSwitchover, w.rollingChangeOfZone, w.failoverSetsZone, w.unknownZone, w.otherMachineZone,
+			w.irishSummer,
 		})
 	})
 }
@@ -99,6 +100,15 @@ func (w *world) otherMachineZone(ctx context.Context, source *machine) {
 	w.zones(source, "time_zone=SYSTEM system_time_zone=CEST", "time_zone=SYSTEM system_time_zone=UTC")
 	w.expect(w.leaderVerdict().Failover.Code == verdict.FailoverBlocked, "%+v", w.leaderVerdict().Failover)
 	w.waitsForOperator(ctx, source, health.OtherSettings)
+}
+
+// irishSummer: only the offsets show that the zones are the same, so a new leader must know those of the lost source.
+func (w *world) irishSummer(_ context.Context, source *machine) {
+	w.zones(source, "time_zone=SYSTEM system_time_zone=IST", "time_zone=SYSTEM system_time_zone=GMT")
+	time.Sleep(lookTime)
+	w.locked(source.crash)
+	w.elect(w.follower())
+	w.replaced(source, "to a replica that has started in winter")
 }
 
 // waitsForOperator crashes the source. Only a failover that overrules a code may replace it, and needs no name.

@@ -76,6 +76,8 @@ const (
 	Installed
 	// Handshake adds sysvar.Handshake to the variables. It needs Settings and Privileges, and another login.
 	Handshake
+	// Zone is the time zone of the machine.
+	Zone
 )
 
 // State is what a server has shown to one account. A field is valid only if its part is known.
@@ -143,6 +145,9 @@ type State struct {
 
 	Inventory Inventory
 
+	// MachineZone has the ZoneOffsets of the machine, or is "" if they are unknown.
+	MachineZone string
+
 	// Known are the known parts.
 	Known  Part
 	hidden map[Part]string
@@ -182,12 +187,12 @@ var readers = []struct {
 	{BinlogFilter, (*State).readFilter}, {Tables, (*State).readTables}, {Detached, (*State).readDetached},
 	{Sessions, (*State).readSessions}, {Users, (*State).readUsers}, {Clients, (*State).readClients},
 	{Schema, (*State).readSchema}, {Keyless, (*State).readKeyless}, {Installed, (*State).readInstalled},
-	{Handshake, (*State).readHandshake},
+	{Handshake, (*State).readHandshake}, {Zone, (*State).readZone},
 }
 
 // optional are the parts that any error of the server only hides. A failover works without them.
 const optional = Applier | Password | Accounts | Definers | BinlogFilter | Tables | Detached | Locks | LockTrial |
-	Users | Clients | Schema | Keyless | Installed
+	Users | Clients | Schema | Keyless | Installed | Zone
 
 // erTableFull is the error of a MySQL that cannot create a temporary table on its disk.
 const erTableFull = 1114

@@ -158,7 +158,7 @@ func (c *creation) look(ctx context.Context, conn mysqlctl.Conn, d *donor) (err 
 	if err != nil {
 		return err
 	}
-	if d.zone, err = readZone(ctx, conn); err != nil { // also of a server that cannot be copied
+	if d.zone, err = instance.ReadZone(ctx, conn); err != nil { // also of a server that cannot be copied
 		return err
 	}
 	if here, _ := os.Hostname(); st.MariaDB() && here != st.Variables["hostname"] {

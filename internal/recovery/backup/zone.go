@@ -14,41 +14,12 @@ import (
 	"kingbus/internal/storage/archive/backups"
 )
 
-// The binlog calls the time zone of any machine SYSTEM. A server shows only an abbreviation, and CST is both in
-// China and in Chicago. So a zone is described by its offsets in January and July, like +01:00/+02:00.
-
-func seasons(year int) [2]time.Time {
-	january := time.Date(year, time.January, 15, 0, 0, 0, 0, time.UTC)
-	return [2]time.Time{january, january.AddDate(0, 6, 0)}
-}
-
-func zoneText(year int, january, july *time.Location) string {
-	at := seasons(year)
-	return at[0].In(january).Format("-07:00") + "/" + at[1].In(july).Format("-07:00")
-}
-
-// readZone returns the zone of a server's machine.
-func readZone(ctx context.Context, c instance.Conn) (string, error) {
-	year := time.Now().UTC().Year()
-	var zones [2]*time.Location
-	for i, at := range seasons(year) {
-		row, err := instance.Row(ctx, c, "SELECT CONVERT_TZ('"+at.Format(time.DateTime)+"', '+00:00', 'SYSTEM') AS t")
-		if err != nil {
-			return "", err
-		}
-		local, err := time.Parse(time.DateTime, row["t"])
-		if err != nil {
-			return "", fmt.Errorf("read its time zone: %w", err)
-		}
-		zones[i] = time.FixedZone("", int(local.Sub(at).Seconds()))
-	}
-	return zoneText(year, zones[0], zones[1]), nil
-}
+// The binlog calls the time zone of any machine SYSTEM. So a backup records its instance.ZoneOffsets.
 
 // otherZone says why the zone here may not be that of a backup, or returns "". named means that the operator has
 // set it for this command.
 func otherZone(m backups.Manifest, here *time.Location, named bool) string {
-	have := zoneText(m.Began.Year(), here, here)
+	have := instance.ZoneOffsets(m.Began.Year(), here)
 	switch {
 	case m.TimeZone == have, m.TimeZone == "" && named:
 		return ""
@@ -79,10 +50,10 @@ func checkZone(ctx context.Context, m backups.Manifest, to restore.Goal, show Pr
 func checkServerZone(ctx context.Context, s *scratch.Server, m backups.Manifest, to restore.Goal, show Progress) error {
 	var have string
 	err := s.On(ctx, func(c mysqlctl.Conn) (err error) {
-		have, err = readZone(ctx, c)
+		have, err = instance.ReadZone(ctx, c)
 		return err
 	})
-	here := zoneText(time.Now().UTC().Year(), time.Local, time.Local)
+	here := instance.ZoneOffsets(time.Now().UTC().Year(), time.Local)
 	if err != nil || have == here || have == m.TimeZone {
 		return err
 	}
@@ -110,7 +81,7 @@ func doubtZone(ctx context.Context, r *Restored) error {
 		if err != nil || session["zone"] != "SYSTEM" {
 			return err
 		}
-		have, err := readZone(ctx, c)
+		have, err := instance.ReadZone(ctx, c)
 		if err != nil || have == m.TimeZone || m.TimeZone == "" && zoneNamed(os.Getenv("TZ"), time.Local) {
 			return err
 		}

@@ -59,8 +59,16 @@ type Server struct {
 	// Config has the lines in the configuration of a MariaDB. Changes is instance.MariaChanges.
 	Config  []string
 	Changes int
+	// Country follows system_time_zone in the keys of machineZones.
+	Country string
 	// Refuse has the error for each statement that contains a text.
 	Refuse map[string]error
+}
+
+// machineZones has the offsets of a machine in January and July. A fake does not tell those of other zones.
+var machineZones = map[string][]string{
+	"UTC": {"0", "0"}, "CET": {"3600", "7200"}, "CEST": {"3600", "7200"}, "GMT": {"0", "3600"}, "IST": {"0", "3600"},
+	"-03": {"-10800", "-14400"}, "-04": {"-10800", "-14400"}, "ISTIndia": {"19800", "19800"},
 }
 
 // MySQL returns a writable MySQL 9.7 that has no finding as a source.
@@ -208,6 +216,11 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 	case strings.Contains(sql, " AS inventory FROM "):
 		_, from, _ := strings.Cut(sql, " AS inventory FROM ")
 		return column(s.Inventory[strings.Fields(from)[0]])
+	case strings.HasSuffix(sql, " AS july"):
+		if zone, known := machineZones[s.Variables["system_time_zone"]+s.Country]; known {
+			return row("january july", zone...)
+		}
+		return column(nil)
 	case strings.Contains(sql, " AS uncloned "):
 		return column(s.Uncloned)
 	case strings.Contains(sql, " table_schema, table_name FROM information_schema.tables "),
