@@ -19,6 +19,8 @@ type Case struct {
 	Name string
 	// Source is the source that the server would replace. If it is nil, the server is the source.
 	Source *instance.State
+	// LacksZone means that the server does not know its NeededZone.
+	LacksZone bool
 	// Recipient is the server that would get a copy of this one, or nil.
 	Recipient *instance.State
 	// Backup is set if the server is judged only as the donor of a backup: see OfDonor.

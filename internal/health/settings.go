@@ -54,11 +54,20 @@ func (c *Case) usesOtherMachineZone() bool {
 		(c.Variables["time_zone"] == "SYSTEM" || c.storesOtherData("time_zone"))
 }
 
+// NeededZone returns the named time zone that a failover would set at a replica, or "". All servers know the others.
+func (c *Case) NeededZone() string {
+	zone := c.Source.Variables["time_zone"]
+	if zone == "SYSTEM" || strings.IndexAny(zone, "+-") == 0 || !c.storesOtherData("time_zone") {
+		return ""
+	}
+	return zone
+}
+
 const optionsAdvice = "On the source's machine, `kingbus server options --all` prints its options, which " +
 	"`kingbus server install --options FILE` installs on the replica's machine"
 
 // otherSettings refuses a switchover for StoringVariables, and only warns of the others. A failover sets the former,
-// so it waits only for the zone of the machine.
+// so it waits only for the zone of the machine, and for a named zone that the replica lacks.
 func otherSettings(c *Case) (all Findings) {
 	names := sysvar.With(sysvar.Statements)
 	if c.usesOtherMachineZone() {
@@ -89,6 +98,11 @@ func otherSettings(c *Case) (all Findings) {
 		case c.storesOtherData(name):
 			f.Next = "give both the same value, or applications store other data after a switchover. " + optionsAdvice
 			f.Assign, f.spares = Assignment{name, c.Source.Variables[name]}, BlocksFailover
+			if name == "time_zone" && c.LacksZone {
+				f.Text += ", which it does not know"
+				f.Next, f.spares = "a failover cannot set that zone, and would wait. Load the output of "+
+					"mysql_tzinfo_to_sql there with `"+strings.Join(c.Unlogged("STATEMENTS"), "; ")+"`, and "+f.Next, 0
+			}
 		}
 		all = append(all, f)
 	}

@@ -127,6 +127,12 @@ func (r Reader) replicaCase(ctx context.Context, l *Listed, from origin) health.
 	c := r.fleet.caseOf(l)
 	c.Source, c.Final, c.Surplus = &from.state, from.lost, errant()
 	c.HasEvents, c.MovesScheduler = r.fleet.Now().Source.HasEvents(), r.fleet.MovesScheduler()
+	if zone := c.NeededZone(); zone != "" {
+		_ = r.On(ctx, l.login, func(conn mysqlctl.Conn) (err error) { // a failover tries each value again
+			c.LacksZone, err = instance.LacksZone(ctx, conn, zone)
+			return err
+		})
+	}
 	if !c.Surplus.IsEmpty() && c.Rewinding == "" {
 		verdict, harm := r.fleet.Errants().harmOf(ctx, r, l.login, c.Surplus)
 		c.Emptied, c.Harm = verdict.Emptied, cmp.Or(err, harm)

@@ -91,6 +91,7 @@ func (w *world) failoverSetsZone(_ context.Context, source *machine) {
 
 func (w *world) unknownZone(ctx context.Context, source *machine) {
 	w.zones(source, "time_zone=Asia/Tokyo", "time_zone=+01:00")
+	w.expect(w.leaderVerdict().Failover.Code == verdict.FailoverBlocked, "%+v", w.leaderVerdict().Failover)
 	w.waitsForOperator(ctx, source, health.OtherSettings)
 }
 

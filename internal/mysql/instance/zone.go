@@ -48,3 +48,9 @@ func (s *State) readZone(ctx context.Context, c Conn) (err error) {
 	s.MachineZone, err = ReadZone(ctx, c)
 	return err
 }
+
+// LacksZone reports whether a server is known to refuse a value of time_zone. It waits a second for a lock.
+func LacksZone(ctx context.Context, c Conn, name string) (bool, error) {
+	row, err := Row(ctx, c, briefly(c, "CONVERT_TZ(NOW(), '+00:00', "+Literal(name)+") IS NULL AS lacks_zone"))
+	return row["lacks_zone"] == "1", err
+}

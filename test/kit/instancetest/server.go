@@ -221,6 +221,8 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 			return row("january july", zone...)
 		}
 		return column(nil)
+	case strings.HasSuffix(sql, " AS lacks_zone"): // a fake has no tables of time zones
+		return row("lacks_zone", "1")
 	case strings.Contains(sql, " AS uncloned "):
 		return column(s.Uncloned)
 	case strings.Contains(sql, " table_schema, table_name FROM information_schema.tables "),
