@@ -117,6 +117,10 @@ func TestArchive(t *testing.T) {
 	}
 
 	n1.want(0, []string{"compared this node with n2", "no difference"}, "archive", "verify")
+	n2.stop()
+	n1.want(8, []string{"not all nodes were compared"}, "archive", "verify")
+	n2.start()
+	complete(n1)
 	verifyDamagedFile(t, folder, n1)
 	n1.stop()
 	n2.stop()

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
 )
@@ -17,6 +18,26 @@ func TestLateDoubtOfTable(t *testing.T) {
 		err := r.report(&table.Plan{Doubts: restore.Doubts{{Kind: "dependency", Text: "a view cannot be read"}}})
 		if (err != nil) != fails || fails && cli.ExitCode(err) != cli.ExitDoubt {
 			t.Errorf("despite %s: got %v", accepted, err)
+		}
+	}
+}
+
+// TestUncheckedBackup: a backup test is incomplete unless the operator has asked for what it has left out.
+func TestUncheckedBackup(t *testing.T) {
+	for _, c := range []struct {
+		how, alone, since string
+		incomplete        bool
+	}{
+		{backup.Ignored, "", "", false},
+		{"it has no stable checksum", "", "", true},
+		{backup.Ignored, "the binlog has a gap", "", false},
+		{backup.Ignored, "the binlog has a gap", "an-earlier-backup", true},
+	} {
+		tested := backup.Tested{NotCompared: []backup.Difference{{Table: "`d`.`t`", How: c.how}}}
+		tested.Alone = c.alone
+		if err := uncheckedBy(tested, c.since); (err != nil) != c.incomplete ||
+			c.incomplete && cli.ExitCode(err) != cli.ExitUnknown {
+			t.Errorf("%+v: got %v", c, err)
 		}
 	}
 }
