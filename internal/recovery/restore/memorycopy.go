@@ -19,12 +19,12 @@ import (
 // lackingTables are the MEMORY tables that may lack rows from before the backup.
 type lackingTables []lexer.TableName
 
-// memoryCopies warns of the statements after a backup that may copy rows from its MEMORY tables. It reads the
-// binlog only if the server has such tables. indirect has the warnings for a table that a view, a trigger or a routine
-// uses, if the replay has statements that could run that object.
+// memoryCopies returns the doubts about the statements after a backup that may copy rows from its MEMORY tables. It
+// reads the binlog only if the server has such tables. indirect has the warnings for a table that a view, a trigger or
+// a routine uses, if the replay has statements that could run that object.
 func (g Goal) memoryCopies(
 	ctx context.Context, c mysqlctl.Conn, backup gtid.Set,
-) (warnings, indirect []string, _ error) {
+) (doubts Doubts, indirect []string, _ error) {
 	rows, err := instance.Rows(ctx, c, "SELECT table_schema AS db, table_name AS name FROM information_schema.tables "+
 		"WHERE engine = 'MEMORY' AND table_schema NOT IN "+instance.SystemSchemas)
 	if err != nil || len(rows) == 0 {
@@ -39,6 +39,7 @@ func (g Goal) memoryCopies(
 		return nil, nil, err
 	}
 	used, runs := lacking.usedIn(bodies...), false
+	var reached lackingTables // all that may have got wrong rows from them
 	warned := map[[2]lexer.TableName]bool{}
 	err = g.eachLacking(ctx, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
 		err := eachEvent(in, func(e *scan.Event) {
@@ -48,28 +49,36 @@ func (g Goal) memoryCopies(
 			defines, changes := indirectUse(e.Statement)
 			runs = runs || changes
 			if defines {
-				used = append(used, lacking.usedIn(e.Statement.Text)...)
+				used, bodies = append(used, lacking.usedIn(e.Statement.Text)...), append(bodies, e.Statement.Text)
 			}
-			if from, to, copies := lacking.follow(e.Statement); copies && !warned[[2]lexer.TableName{from, to}] {
+			from, to, copies := lacking.follow(e.Statement)
+			reached.spread(e.Statement, lacking, to)
+			if copies && !warned[[2]lexer.TableName{from, to}] {
 				warned[[2]lexer.TableName{from, to}] = true
-				warnings = append(warnings, fmt.Sprintf("%s may lack rows, or have wrong values: %s takes them from "+
+				doubts.Add("memory", fmt.Sprintf("%s may lack rows, or have wrong values: %s takes them from "+
 					"the MEMORY table %s, which is empty in a backup. Check the table, or use a later backup",
 					to.Quoted(), tx.GTID, from.Quoted()))
 			}
 		})
-		return len(lacking) > 0, err
+		return len(lacking)+len(reached) > 0, err
 	})
+	if len(reached.usedIn(bodies...)) == 0 { // a view, a trigger or a routine could pass the rows on to any table
+		for i := range doubts {
+			doubts[i].Tables = slices.Clone(reached)
+		}
+	}
 	if runs && len(used) > 0 {
 		indirect = append(indirect, "the MEMORY table "+used[0].Quoted()+" is empty in a backup, but a view, a "+
 			"trigger or a routine uses it, and the replay has changes in statement format. Check the tables that "+
 			"get its rows, or use a later backup")
 	}
-	return warnings, indirect, g.r.explain(err)
+	return doubts, indirect, g.r.explain(err)
 }
 
 // objectBodies selects the texts through which a statement can use a table that it does not name.
-const objectBodies = "SELECT view_definition FROM information_schema.views WHERE table_schema NOT IN " +
-	instance.SystemSchemas + " UNION ALL SELECT CONCAT(event_object_table, ' ', action_statement) " +
+const objectBodies = "SELECT CONCAT(table_name, ' ', view_definition) FROM information_schema.views " +
+	"WHERE table_schema NOT IN " + instance.SystemSchemas +
+	" UNION ALL SELECT CONCAT(event_object_table, ' ', action_statement) " +
 	"FROM information_schema.triggers WHERE trigger_schema NOT IN " + instance.SystemSchemas +
 	" UNION ALL SELECT routine_definition FROM information_schema.routines WHERE routine_schema NOT IN " +
 	instance.SystemSchemas
@@ -128,4 +137,35 @@ func (l *lackingTables) follow(s *scan.Statement) (from, to lexer.TableName, cop
 		*l = append(*l, slices.DeleteFunc(e.Tables, isLacking)...)
 	}
 	return from, to, false
+}
+
+// spread adds the tables to which a statement may bring wrong rows or values: from the tables so far, and from a MEMORY
+// table if to is not zero. It also adds their new names.
+func (l *lackingTables) spread(s *scan.Statement, memory lackingTables, to lexer.TableName) {
+	if len(*l) == 0 && to.Table == "" {
+		return
+	}
+	next := slices.Clone(*l)
+	if _, _, copies := next.follow(s); copies || to.Table != "" { // a join can change each of its tables
+		next = append(next, slices.DeleteFunc(s.Effect().Tables, func(n lexer.TableName) bool {
+			return n != to && slices.Contains(memory, n)
+		})...)
+	}
+	l.add(next...)
+}
+
+func (l *lackingTables) add(names ...lexer.TableName) {
+	for _, n := range names {
+		if !slices.Contains(*l, n) {
+			*l = append(*l, n)
+		}
+	}
+}
+
+// withChildren adds to the tables of a doubt those that their foreign keys can change.
+func withChildren(tables lackingTables, keys children) []lexer.TableName {
+	for _, parent := range tables {
+		tables.add(keys.below(parent)...)
+	}
+	return tables
 }

@@ -39,6 +39,34 @@ func TestMemoryCopy(t *testing.T) {
 	}
 }
 
+// TestMemoryReach: the doubt names each table that the rows of d.m can reach. c is a child of p.
+func TestMemoryReach(t *testing.T) {
+	keys := children{{Schema: "d", Table: "p"}: {{Schema: "d", Table: "c"}}}
+	for statements, want := range map[string]string{
+		"INSERT INTO t SELECT * FROM m; INSERT INTO u VALUES (1)":           "t",
+		"INSERT INTO u SELECT * FROM t; INSERT INTO t SELECT * FROM m":      "t",
+		"INSERT INTO t SELECT * FROM m; INSERT INTO u SELECT * FROM t":      "tu",
+		"CREATE TABLE t SELECT * FROM m; DROP TABLE m; RENAME TABLE t TO u": "tu",
+		"RENAME TABLE m TO t; ALTER TABLE t ENGINE = InnoDB":                "t",
+		"UPDATE m, t, u SET u.n = m.n":                                      "tu",
+		"DELETE FROM p WHERE id NOT IN (SELECT id FROM m)":                  "pc",
+	} {
+		var reached lackingTables
+		lacking, got := lackingTables{{Schema: "d", Table: "m"}}, ""
+		for text := range strings.SplitSeq(statements, "; ") {
+			s := &scan.Statement{Schema: "d", Text: text}
+			_, to, _ := lacking.follow(s)
+			reached.spread(s, lacking, to)
+		}
+		for _, n := range withChildren(reached, keys) {
+			got += n.Table
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", statements, got, want)
+		}
+	}
+}
+
 func TestMemoryTableInObjects(t *testing.T) {
 	lacking := lackingTables{{Schema: "d", Table: "m"}}
 	for text, want := range map[string]bool{

@@ -77,7 +77,6 @@ func (g Goal) Replay(
 	if err != nil {
 		return nil, err
 	}
-	doubts.Add("memory", copies...)
 	if err := c.Adjust(ctx, st.Replayed, gtid.Set{}, g.r.leftOut(st)); err != nil {
 		return nil, err
 	}
@@ -110,7 +109,10 @@ func (g Goal) Replay(
 	if err == nil { // the replay may have added keys
 		replaces, err = g.doubtReplaces(ctx, c, backup, keys)
 	}
-	doubts = slices.Concat(statements, replaces, doubts)
+	for i := range copies {
+		copies[i].Tables = withChildren(copies[i].Tables, keys)
+	}
+	doubts = slices.Concat(statements, replaces, copies, doubts)
 	if errors.Is(err, ErrApply) {
 		err = g.explainApply(ctx, st, err, doubts)
 	}

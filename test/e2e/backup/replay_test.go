@@ -71,7 +71,7 @@ func TestReplay(t *testing.T) {
 			rig.Wants(t, strings.Join(o.Warnings, "\n"), "`d`.`kept` may lack rows")
 			rig.Wants(t, fmt.Sprint(o.Doubts), "{statement `d`.`m`", o.Plan.Last.GTID+" numbers", "{memory `d`.`kept`")
 			rig.Wants(t, fmt.Sprint(o.Doubts), "a default that uses UUID()", "`d`.`renew` that uses SYSDATE()")
-			s.wantMark("statement", "d.m", "memory")
+			s.wantMark("statement", "d.m", "{memory [d.kept]}")
 			write("UPDATE kept SET n = 5")
 			rig.Wants(t, s.refused(), "cannot apply a transaction", "the MEMORY table `d`.`kept`")
 		})
