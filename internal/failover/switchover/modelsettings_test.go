@@ -19,7 +19,12 @@ import (
 func TestModelSettings(t *testing.T) {
 	need.NoRace(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
-		w.locked(func() { w.machines[0].quiet = true })
+		w.locked(func() {
+			w.machines[0].quiet = true
+			for _, m := range w.machines { // a handover must be able to end all sessions
+				m.ordinary = true
+			}
+		})
 		w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 		w.playRejoins(ctx, variable.RejoinRewind, []func(context.Context, *machine){
 			w.zoneRefusesSwitchover, w.rollingChangeOfZone, w.failoverSetsZone, w.unknownZone, w.otherMachineZone,
