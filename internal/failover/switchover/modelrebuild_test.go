@@ -92,8 +92,8 @@ func (v vault) HasTestedBackup() (tested bool) {
 	return tested
 }
 
-// copyTime is how long a CLONE takes.
-const copyTime = 15 * time.Second
+// copyTime is how long a CLONE takes. It must outlast the 15 s that a former leader may need to notice an election.
+const copyTime = 25 * time.Second
 
 // runCopy executes the statements around a rebuild.
 func (m *machine) runCopy(sql string) (done bool, columns []string, rows [][]string) {
