@@ -316,7 +316,8 @@ func (x *losses) rejoin(inst *mysqltest.Instance) {
 	defer rig.Supervise(x.t, inst)()
 	wait.For(x.t, inst.Name+" to rejoin", rig.Paced(rig.CommandPause, func() error {
 		_ = os.Remove(filepath.Join(x.c.Dir, inst.Name+"-surplus.binlog"))
-		out, err := x.c.AwaitLeader().Run("server", "rejoin", inst.Name, "--rebuild")
+		// This managing account may not see the engines of the donor's tables.
+		out, err := x.c.AwaitLeader().Run("server", "rejoin", inst.Name, "--rebuild", "--despite", "not_innodb")
 		return wait.That(err == nil, "%v\n%s", err, out)
 	}))
 }
