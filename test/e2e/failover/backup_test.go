@@ -159,7 +159,7 @@ func (x *nightly) awaitFilterMark(want bool) {
 			return os.ErrNotExist
 		}
 		text, err := os.ReadFile(states[len(states)-1])
-		return wait.That(err == nil && strings.Contains(string(text), `"filtered"`) == want, "got %s, %v", text, err)
+		return wait.That(err == nil && strings.Contains(string(text), `"filtered":`) == want, "got %s, %v", text, err)
 	})
 }
 

@@ -316,8 +316,7 @@ func (x *losses) rejoin(inst *mysqltest.Instance) {
 	defer rig.Supervise(x.t, inst)()
 	wait.For(x.t, inst.Name+" to rejoin", rig.Paced(rig.CommandPause, func() error {
 		_ = os.Remove(filepath.Join(x.c.Dir, inst.Name+"-surplus.binlog"))
-		// This managing account may not see the engines of the donor's tables.
-		out, err := x.c.AwaitLeader().Run("server", "rejoin", inst.Name, "--rebuild", "--despite", "not_innodb")
+		out, err := x.c.AwaitLeader().Run("server", "rejoin", inst.Name, "--rebuild", unseenEngines)
 		return wait.That(err == nil, "%v\n%s", err, out)
 	}))
 }

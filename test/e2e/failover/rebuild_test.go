@@ -16,6 +16,9 @@ import (
 	"kingbus/test/kit/wait"
 )
 
+// unseenEngines accepts that the account of rig.Manage may not see the engines of a donor's tables.
+const unseenEngines = "--despite=not_innodb"
+
 // TestRebuild rebuilds an old source that has transactions which kingbus never received. kingbus
 // saves them, and replaces the data of the server with a copy of another one. No supervisor
 // restarts db1, so the test starts it.
@@ -55,10 +58,11 @@ func TestRebuild(t *testing.T) {
 			rig.Execute(t, old, fmt.Sprint("CHANGE REPLICATION SOURCE TO SOURCE_DELAY = 1, SOURCE_AUTO_POSITION = 1, ",
 				"SOURCE_HOST = '127.0.0.1', SOURCE_PORT = ", n.MySQLPort))
 		}
-		rig.Wants(t, n.Insist("server", "rejoin", old.Name, "--rebuild", "--dry-run"), "its errant transactions")
+		rig.Wants(t, n.Insist("server", "rejoin", old.Name, "--rebuild", unseenEngines, "--dry-run"),
+			"its errant transactions")
 		defer startAgain(t, old)()
 		defer writeInVain(t, old)()
-		return n.Run("server", "rejoin", old.Name, "--rebuild")
+		return n.Run("server", "rejoin", old.Name, "--rebuild", unseenEngines)
 	}
 	if out, err := rebuild(one, two); err != nil {
 		t.Fatalf("rebuild without a supervisor: %v\n%s", err, out)
@@ -83,11 +87,11 @@ func TestRebuild(t *testing.T) {
 	// Wrong rows with right GTIDs. The earlier copy of db2 must not count for the demand.
 	rig.Execute(t, two, "SET sql_log_bin = 0; SET GLOBAL read_only = OFF; DELETE FROM d.t")
 	rig.Wants(t, n.Insist("server", "rejoin", "db2", "--rebuild", "--dry-run"), "would get no copy")
-	rig.Wants(t, n.Insist("server", "rejoin", "db2", "--rebuild", "--force-copy", "--dry-run"),
+	rig.Wants(t, n.Insist("server", "rejoin", "db2", "--rebuild", "--force-copy", unseenEngines, "--dry-run"),
 		"a copy of db1", "including d")
 	rig.AwaitValue(t, two, "SELECT COUNT(*) + @@read_only FROM d.t", "0")
 	join := startAgain(t, two)
-	out, err := n.Run("server", "rejoin", "db2", "--rebuild", "--force-copy")
+	out, err := n.Run("server", "rejoin", "db2", "--rebuild", "--force-copy", unseenEngines)
 	join()
 	if err != nil {
 		t.Fatalf("a forced copy: %v\n%s", err, out)
@@ -117,7 +121,7 @@ func TestRebuildMemoryTable(t *testing.T) {
 	rig.Execute(t, two, "STOP REPLICA; SET GLOBAL read_only = OFF; INSERT INTO d.t VALUES (99); "+
 		"SET GLOBAL super_read_only = ON")
 	join := startAgain(t, two)
-	out, err := n.Run("server", "rejoin", "db2", "--rebuild")
+	out, err := n.Run("server", "rejoin", "db2", "--rebuild", unseenEngines)
 	join()
 	if err != nil {
 		t.Fatalf("rebuild: %v\n%s", err, out)
