@@ -41,7 +41,11 @@ func TestNoSecretInExamples(t *testing.T) {
 		for _, block := range codeBlock.FindAllStringSubmatch(read(t, path), -1) {
 			if found := exposes(block[2] + block[3]); found != "" &&
 				slices.Contains([]string{"sh", "console", ""}, block[1]) {
-				t.Errorf("%s shows a secret: ask for it, and write it with umask 077 or install -m 600: %s", path, found)
+				t.Errorf(
+					"%s shows a secret: ask for it, and write it with umask 077 or install -m 600: %s",
+					path,
+					found,
+				)
 			}
 		}
 	}

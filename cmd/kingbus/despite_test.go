@@ -14,8 +14,10 @@ func TestDespite(t *testing.T) {
 	type node = map[string]string
 	replay := "restore replay 127.0.0.1:1 --user a --password-file " + writeFile(t, "pw", secret)
 	plan := func(kind string) node {
-		return node{"POST /restore/plan": `{"next": {"gtid": "0-1-7"}, "warnings": ["a"], "doubts": [{"kind": "` + kind +
-			`", "text": "a"}]}`}
+		return node{
+			"POST /restore/plan": `{"next": {"gtid": "0-1-7"}, "warnings": ["a"], "doubts": [{"kind": "` + kind +
+				`", "text": "a"}]}`,
+		}
 	}
 	rebuild := func(doubts string) node {
 		return node{"POST /servers/db1/rebuild": `{"from": "db2", "warnings": ["a"], "doubts": [` + doubts + `]}`}

@@ -15,26 +15,28 @@ import (
 // BackupTestFailed is the code of the finding about a failed test.
 const BackupTestFailed = "backup_test_failed"
 
+// aboutBackups returns a finding that concerns the archive, and the goal of recovery.
+func aboutBackups(found health.Finding) health.Finding {
+	found.Goals, found.About = goals(health.Recovery), health.AboutArchive
+	return found
+}
+
 // backups adds what is wrong with the backups in the archive. A cluster without any gets a finding only for
 // a failed attempt or for vanished backups, because it may have other backups. source is the address of the source.
 func (f *findings) backups(s *backups.Summary, source string) {
-	about := func(found health.Finding) health.Finding {
-		found.Goals, found.About = goals(health.Recovery), health.AboutArchive
-		return found
-	}
 	const create, test = "run `kingbus backup create` on the backup machine", "`kingbus backup test`"
 	if s != nil && len(s.Failures) > 0 {
 		text := s.Failures[0].String()
 		if len(s.Failures) > 1 {
 			text += ". `kingbus backup list` shows the earlier failures"
 		}
-		f.warn(about(health.Finding{
+		f.warn(aboutBackups(health.Finding{
 			ID: "backup_failed", Brief: "a backup has failed", Text: text,
 			Next: "the output of that command has the details. Fix the cause, and " + create,
 		}))
 	}
 	if s != nil && !s.Gone.IsZero() {
-		f.warn(about(health.Finding{
+		f.warn(aboutBackups(health.Finding{
 			ID: "backups_gone", Brief: "all backups have vanished",
 			Text: "it had backups, and has had none since " + s.Gone.UTC().Format(time.RFC3339),
 			Next: "check the lifecycle rules or the mount of the store. Copy the backups back, or " + create,
@@ -44,16 +46,16 @@ func (f *findings) backups(s *backups.Summary, source string) {
 		return
 	}
 	if !s.Last().Present() {
-		f.block(about(health.Finding{
+		f.block(aboutBackups(health.Finding{
 			ID: "backup_unusable", Brief: "no usable backup", Next: create,
 			Text: "no backup reaches the present. The newest is " + s.Limit,
 		}))
 	}
 	for _, d := range s.Drifted {
-		f.block(about(drifted(d, source)))
+		f.block(aboutBackups(drifted(d, source)))
 	}
 	if s.Doubt != "" && len(s.Drifted) == 0 {
-		f.block(about(health.Finding{
+		f.block(aboutBackups(health.Finding{
 			ID: "backup_doubted", Brief: "each backup has a doubt",
 			Text: "each backup that reaches the present has a doubt. The newest: " + s.Doubt,
 			Next: "run `kingbus backup create --from " + input.Shell(cmp.Or(source, "SOURCE")) + "` on the backup " +
@@ -66,21 +68,21 @@ func (f *findings) backups(s *backups.Summary, source string) {
 		if s.Test.CatchUp { // the usual test does not open that backup
 			failed = "`kingbus backup test --backup " + s.Test.Backup + "`"
 		}
-		f.block(about(health.Finding{
+		f.block(aboutBackups(health.Finding{
 			ID: "backup_test_failed", Brief: "backup test failed",
 			Text: "the last test of the backups " + s.Test.Outcome() +
 				". Retention keeps the last proven backup and all binlog after it",
 			Next: "the output of " + failed + " has the cause. Fix it, " + create + ", and test again",
 		}))
 	} else if s.Untested && !s.Failed() {
-		f.warn(about(health.Finding{
+		f.warn(aboutBackups(health.Finding{
 			ID: "backup_untested", Brief: "backups are not tested", Next: "run " + test + " on the backup machine",
 			Text: "no test of a backup has passed within the time of backup-overdue. Retention keeps the last " +
 				"proven backup and all binlog after it",
 		}))
 	}
 	if s.Old {
-		f.warn(about(health.Finding{
+		f.warn(aboutBackups(health.Finding{
 			ID: "backup_old", Brief: "backups have stopped",
 			Next: create + ", and check its timer and the replication of the copied server",
 			Text: "the data of the newest backup are from " + s.Newest.UTC().Format(time.RFC3339) +
@@ -88,13 +90,13 @@ func (f *findings) backups(s *backups.Summary, source string) {
 		}))
 	}
 	if s.Damaged > 0 {
-		f.warn(about(health.Finding{
+		f.warn(aboutBackups(health.Finding{
 			ID: "backup_damaged", Brief: "a backup is corrupt", Next: "`kingbus backup list` names the objects",
 			Text: fmt.Sprintf("objects are missing or corrupt in %d of %d backups", s.Damaged, s.Count),
 		}))
 	}
 	if s.Locked > 0 {
-		f.warn(about(health.Finding{
+		f.warn(aboutBackups(health.Finding{
 			ID: "backup_locked", Brief: "a backup lacks its key",
 			Text: fmt.Sprintf("no node has the private key for %d of %d backups", s.Locked, s.Count),
 			Next: "`kingbus backup list` names the key: add it to --archive-identity-file",

@@ -196,7 +196,13 @@ func incidentSettings() []Record {
 		},
 		{Setting, "interrupted/", Interrupted, nil, "`true` for a replica that a failed promotion may have stopped"},
 		{Setting, HeardKey, Heard, nil, "the last sign of life of an idle source that skips the sync of its binlog"},
-		{Setting, SourceValuesKey, SourceValues, nil, "the source's time zone, `sql_mode`, character set and collation"},
+		{
+			Setting,
+			SourceValuesKey,
+			SourceValues,
+			nil,
+			"the source's time zone, `sql_mode`, character set and collation",
+		},
 		{Setting, "stopping/", Stopping, nil, "the last process of a server that has announced its stop, by name"},
 		{Setting, "crashed/", 8, nil, "the tables without transactions of a former source that has crashed, by name"},
 		{

@@ -107,7 +107,10 @@ func TestKnown(t *testing.T) {
 		wire.TLSVerifyCA: {{Key: a.key, CA: a.pem}, {Key: b.key, CA: a.pem}},
 	} {
 		nodes, manage := trustFor(mode, ca), dialer.Target{Purpose: dialer.Manage}
-		if err := errors.Join(shows(t, nodes, "db1", manage, a.chain), shows(t, nodes, "r1", manage, b.chain)); err != nil {
+		if err := errors.Join(
+			shows(t, nodes, "db1", manage, a.chain),
+			shows(t, nodes, "r1", manage, b.chain),
+		); err != nil {
 			t.Fatal(err)
 		}
 		want[0].Name, want[0].Address, want[1].Name, want[1].Address = "db1", "db1:1", "r1", "r1:1"

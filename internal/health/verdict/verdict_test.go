@@ -85,14 +85,8 @@ func TestOf(t *testing.T) {
 			changes{unseen, lost(EndCrash), func(f *Facts) { f.PromotedStrict = true }}, "blocked unknown ready",
 		},
 	} {
-		f := Facts{
-			Auto:      true,
-			Linked:    true,
-			Managed:   true,
-			Guarantee: &Guarantee{SemiSync: true},
-			Witnessed: true,
-			Candidate: "r1",
-		}
+		f := Facts{Auto: true, Linked: true, Managed: true, Witnessed: true, Candidate: "r1"}
+		f.Guarantee = &Guarantee{SemiSync: true}
 		for _, change := range tc.changes {
 			change(&f)
 		}

@@ -78,7 +78,7 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// keepsStopped restores with doubts that only the replay shows. The acceptance of one of them must not start the server.
+// keepsStopped restores with doubts that only the replay shows. To accept one of them must not start the server.
 func (s *site) keepsStopped(accepted string) (o backup.Outcome) {
 	tools := mysqltest.OpenDir(s)
 	const systemctl = "#!/bin/sh\ncase $1 in cat) ;; start) echo \"$*\" >$0.log ;; *) exit 3 ;; esac\n"

@@ -92,8 +92,14 @@ func (v *verifying) issue(name, host string) string {
 func (v *verifying) install(db *mysqltest.Instance) string {
 	root := mysqltest.OpenDir(v.T)
 	v.must(os.Mkdir(root+"/d", 0o755))
-	v.must(os.WriteFile(root+"/my.cnf", fmt.Appendf(nil, "[mysqld]\nsocket=%s\ndatadir=%s\nssl_cert=%s\n!includedir %s/d\n",
-		db.Socket, db.DataDir, filepath.Join(v.pems, db.Name+".pem"), root), 0o644))
+	v.must(
+		os.WriteFile(
+			root+"/my.cnf",
+			fmt.Appendf(nil, "[mysqld]\nsocket=%s\ndatadir=%s\nssl_cert=%s\n!includedir %s/d\n",
+				db.Socket, db.DataDir, filepath.Join(v.pems, db.Name+".pem"), root),
+			0o644,
+		),
+	)
 	v.must(child.WriteScript(root+"/systemctl", fmt.Sprintf(`#!/bin/sh
 case "$*" in
 show*' mysql.service')
@@ -120,8 +126,13 @@ func (v *verifying) awaitCA(db *mysqltest.Instance, file string) {
 			channel, _, err = c.Channels(v.Context())
 			return err
 		})
-		return wait.That(err == nil && channel["Replica_IO_Running"] == "Yes" && channel["Source_SSL_CA_File"] == file &&
-			channel["Source_SSL_Verify_Server_Cert"] == "Yes" == (file != ""), "%v, %v", channel, err)
+		return wait.That(
+			err == nil && channel["Replica_IO_Running"] == "Yes" && channel["Source_SSL_CA_File"] == file &&
+				channel["Source_SSL_Verify_Server_Cert"] == "Yes" == (file != ""),
+			"%v, %v",
+			channel,
+			err,
+		)
 	})
 	v.query(v.source, fmt.Sprintf("INSERT INTO d.quiet VALUES (%d)", 100+v.numbers.Add(1)))
 	v.awaitReplica(db)

@@ -50,7 +50,7 @@ func TestStartsReadOnly(t *testing.T) {
 		t.Error("the old source accepts writes after its start")
 	}
 	n.Thaw()
-	n.Insist("server", "rejoin", "db1")
+	n.Insist("server", "rejoin", "db1", "--despite", "crashed_relaxed") // test servers skip syncs
 	if err := two.Restart(ctx); err != nil {
 		t.Fatal(err)
 	}

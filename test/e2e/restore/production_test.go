@@ -203,7 +203,7 @@ func (p *production) load(backup string) *mysqltest.Instance {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		p.Fatalf("load the backup: %v: %s", err, out)
 	}
-	user := mysqltest.User{Name: "restorer", Password: rig.Password, Grants: mysqlctl.ReplayGrants}
+	user := mysqltest.User{Name: "restorer", Password: rig.Password, Grants: restorerGrants}
 	if p.flavour.MariaDB() {
 		_, position, _ := strings.Cut(string(dump), "\n-- SET GLOBAL gtid_slave_pos=")
 		position, _, _ = strings.Cut(position, ";")

@@ -118,10 +118,13 @@ func TestRestore(t *testing.T) {
 	}
 }
 
+// restorerGrants include REFERENCES, without which a replay cannot rule out tables from before the backup.
+const restorerGrants = mysqlctl.ReplayGrants + ", REFERENCES"
+
 // createRestorer creates the account with which kingbus restores a server.
 func createRestorer(t *testing.T, inst *mysqltest.Instance) {
 	t.Helper()
-	user := mysqltest.User{Name: "restorer", Password: rig.Password, Grants: mysqlctl.ReplayGrants}
+	user := mysqltest.User{Name: "restorer", Password: rig.Password, Grants: restorerGrants}
 	if err := inst.CreateUser(t.Context(), user); err != nil {
 		t.Fatal(err)
 	}

@@ -86,34 +86,7 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 	}
 	p.Patience = cli.StoreWaitFlag(cmd, p)
 	r := &backupCreation{p: p, cfg: backup.CreateConfig{Wait: 5 * time.Minute}}
-	flags := cmd.Flags()
-	flags.StringSliceVar(&r.from, "from", nil, "`HOST[:PORT]` of the server to copy, or several with commas")
-	flags.StringVar(&r.cfg.FromDir, "from-dir", "",
-		"`DIR` with a prepared copy or a snapshot, instead of --from. The command changes its files, and removes "+
-			"its binlog, certificates and replication channels")
-	flags.StringArrayVar(&r.options, "variable", nil,
-		"with --from-dir: `NAME=VALUE` from the original's my.cnf that affects the stored data, such as "+
-			"lower_case_table_names=1 or innodb_ft_min_token_size=2")
-	flags.BoolVar(&r.dry, "dry-run", false, "with --from-dir: only check the directory, and show what the command "+
-		"would remove from it")
-	flags.StringVar(&r.login.User, "user", cli.BackupUser, "account at the servers")
-	flags.StringVar(&r.passwordFile, "password-file", "",
-		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
-	flags.StringVar(&r.login.CA, "ssl-ca", "", "`FILE` with the CA certificates (PEM) of the servers")
-	cli.AcceptKeyFlag(cmd)
-	flags.BoolVar(&r.unencrypted, "unencrypted", false, "allow an archive without encryption")
-	flags.IntVar(&r.cfg.History, "history", 0, "`NUMBER` of the binlog's history, as kingbus status lists them. A "+
-		"reset or restore of the source begins a new one. Needed only if the copy's GTIDs do not show it")
-	flags.Var((*cli.DurationValue)(&r.cfg.Wait), "wait", "how long the archive may lack the copied transactions")
-	flags.BoolVar(&r.resume, "resume", false, "upload the copy that a failed upload has left in --work-dir")
-	flags.Var((*cli.DurationValue)(&r.cfg.ResumeWithin), "resume-within",
-		"like --resume if there is a copy up to this age; otherwise, make a new copy")
-	flags.Var((*cli.DurationValue)(&r.cfg.OnceWithin), "once-within",
-		"for timers on several machines: if another machine has begun a backup within this time, wait for it, and "+
-			"copy only if it fails")
-	flags.Var((*bandwidth)(&r.cfg.Bandwidth), "copy-bandwidth", "copy at most this `SIZE` per second, like 50MiB")
-	flags.Var((*bandwidth)(&r.uploadLimit), "upload-bandwidth", "upload at most this `SIZE` per second, as stored")
-	r.scratch.add(flags)
+	r.addFlags(cmd)
 	out, load := cli.JSONFlag(cmd, p), backupArchiveFlags(cmd, p)
 	despite := cli.DespiteFlag(cmd, p, backupCode)
 	r.cfg.Refuse = func(doubt string) error { return despite.Refuse(newBackupReasons(doubt)...) }
@@ -161,6 +134,37 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 		return stored(m, storedBackupText(m))
 	}
 	return cmd
+}
+
+func (r *backupCreation) addFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringSliceVar(&r.from, "from", nil, "`HOST[:PORT]` of the server to copy, or several with commas")
+	flags.StringVar(&r.cfg.FromDir, "from-dir", "",
+		"`DIR` with a prepared copy or a snapshot, instead of --from. The command changes its files, and removes "+
+			"its binlog, certificates and replication channels")
+	flags.StringArrayVar(&r.options, "variable", nil,
+		"with --from-dir: `NAME=VALUE` from the original's my.cnf that affects the stored data, such as "+
+			"lower_case_table_names=1 or innodb_ft_min_token_size=2")
+	flags.BoolVar(&r.dry, "dry-run", false, "with --from-dir: only check the directory, and show what the command "+
+		"would remove from it")
+	flags.StringVar(&r.login.User, "user", cli.BackupUser, "account at the servers")
+	flags.StringVar(&r.passwordFile, "password-file", "",
+		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
+	flags.StringVar(&r.login.CA, "ssl-ca", "", "`FILE` with the CA certificates (PEM) of the servers")
+	cli.AcceptKeyFlag(cmd)
+	flags.BoolVar(&r.unencrypted, "unencrypted", false, "allow an archive without encryption")
+	flags.IntVar(&r.cfg.History, "history", 0, "`NUMBER` of the binlog's history, as kingbus status lists them. A "+
+		"reset or restore of the source begins a new one. Needed only if the copy's GTIDs do not show it")
+	flags.Var((*cli.DurationValue)(&r.cfg.Wait), "wait", "how long the archive may lack the copied transactions")
+	flags.BoolVar(&r.resume, "resume", false, "upload the copy that a failed upload has left in --work-dir")
+	flags.Var((*cli.DurationValue)(&r.cfg.ResumeWithin), "resume-within",
+		"like --resume if there is a copy up to this age; otherwise, make a new copy")
+	flags.Var((*cli.DurationValue)(&r.cfg.OnceWithin), "once-within",
+		"for timers on several machines: if another machine has begun a backup within this time, wait for it, and "+
+			"copy only if it fails")
+	flags.Var((*bandwidth)(&r.cfg.Bandwidth), "copy-bandwidth", "copy at most this `SIZE` per second, like 50MiB")
+	flags.Var((*bandwidth)(&r.uploadLimit), "upload-bandwidth", "upload at most this `SIZE` per second, as stored")
+	r.scratch.add(flags)
 }
 
 // backupCode is the code for each doubt about a backup, as in a restore.

@@ -377,7 +377,11 @@ func (r *restoring) run(ctx context.Context) error {
 	far, err := remote.Replay{
 		Step: r.step, Total: r.found.Left, Again: r.again,
 		Request: api.RestoreServer{
-			Server: r.on, End: r.found.End, BackupGTIDs: r.backup, SkipGTIDs: r.skip, Doubts: r.found.Doubts.Inherited(),
+			Server:      r.on,
+			End:         r.found.End,
+			BackupGTIDs: r.backup,
+			SkipGTIDs:   r.skip,
+			Doubts:      r.found.Doubts.Inherited(),
 		},
 		Progress: func(done uint64) { shown.Show("replaying", done, r.found.Left) },
 	}.Run(ctx)

@@ -72,7 +72,8 @@ it is read-only, and its event scheduler is off. After an interruption, run the 
 The account needs these privileges ON *.*:
 ` + mysqlctl.ReplayGrants + `.
 With ` + mysqlctl.ReplayCheckGrants + `, the command also finds old tables, disabled events and
-open XA transactions, and avoids a crash of MySQL 8 in cascades.
+open XA transactions, and avoids a crash of MySQL 8 in cascades. Without REFERENCES, it has a
+doubt about a dump that was just loaded.
 On MariaDB, the account needs these, and EVENT to find disabled events:
 ` + mysqlctl.MariaReplayGrants + `.`
 

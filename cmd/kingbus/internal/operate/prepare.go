@@ -81,7 +81,12 @@ func serverPrepareCommand(p cli.Process) *cobra.Command {
 	flags := cmd.Flags()
 	r.adminFlags(cmd)
 	flags.BoolVar(&r.confirmGTIDs, "confirm-gtids", false, "the applications run no statement that GTIDs forbid")
-	flags.BoolVar(&r.dry, "dry-run", false, "only print the SQL, with the passwords of kingbus's accounts or their hashes")
+	flags.BoolVar(
+		&r.dry,
+		"dry-run",
+		false,
+		"only print the SQL, with the passwords of kingbus's accounts or their hashes",
+	)
 	flags.StringSliceVar(&r.opts.IgnoreClients, "ignore-client", nil,
 		"turn GTIDs on although this `USER` reads the binlog, for example a CDC tool that needs no change for "+
 			"them")

@@ -2,8 +2,8 @@
 //
 // It never replaces anything. A table is filled under a temporary name in its database, without foreign keys and
 // triggers, so that applications do not notice it. It gets them after its rows were read back and compared. One
-// RENAME TABLE then gives all tables their names. That statement fails if a name has been taken meanwhile. If the review
-// before it finds a doubt that the operator has not accepted, the tables keep their temporary names: see Held.
+// RENAME TABLE then gives all tables their names. That statement fails if a name has been taken meanwhile. If the
+// review before it finds a doubt that the operator has not accepted, the tables keep their temporary names: see Held.
 package table
 
 import (
