@@ -257,7 +257,15 @@ func (s *openSite) closeDoors() {
 	s.AwaitOnLeader("the encryption", func(st api.Status) bool { return st.Archive != nil && st.Archive.Encrypted })
 	s.awaitFindings(n)
 
-	// The permission has ended, so the port does not open again.
+	// The leader ends the permissions once each node has reported its settings. The port then does not open again.
+	wait.For(t, "the end of the permissions", func() error {
+		states, _ := filepath.Glob(s.archive + "/state/[0-9]*.json")
+		if len(states) == 0 {
+			return os.ErrNotExist
+		}
+		text, err := os.ReadFile(states[len(states)-1])
+		return wait.That(err == nil && strings.Contains(string(text), `"permissions": []`), "got %s, %v", text, err)
+	})
 	s.refuseChange(n, "would admit nobody", "reset", "primary-networks")
 	s.awaitPort(n, "other", false)
 }
