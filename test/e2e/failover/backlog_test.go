@@ -66,8 +66,7 @@ func TestBacklogCrash(t *testing.T) {
 	rig.Manage(t, n, db1, secret)
 	rig.Manage(t, n, db2, secret)
 	n.Insist("server", "rejoin", "db2")
-	// A rebuild must see the engines of its donor.
-	rig.Execute(t, db1, "SET sql_log_bin = 0; GRANT REFERENCES ON *.* TO manager; SET sql_log_bin = 1")
+	showEngines(t, db1)
 	rig.Execute(t, db1, "CREATE DATABASE d; CREATE TABLE d.t (id INT); INSERT INTO d.t VALUES (0)")
 	rig.AwaitCaughtUp(t, db2, db1)
 	skipSyncs(t, n, db1, db2, db2.Kill)

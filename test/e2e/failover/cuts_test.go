@@ -81,6 +81,7 @@ func newPartitions(t *testing.T) *partitions {
 			},
 		})
 		rig.CreateManager(t, inst)
+		showEngines(t, inst)
 		x.servers = append(x.servers, inst)
 	}
 	x.source = x.servers[0]

@@ -139,6 +139,7 @@ func newLosses(t *testing.T, gated bool) *losses {
 	secret := rig.PasswordFile(t, dir)
 	for i, inst := range x.servers {
 		rig.CreateManager(t, inst)
+		showEngines(t, inst)
 		if i > 0 {
 			x.c.Follow(ctx, inst, x.c.Names[i])
 			rig.AwaitCaughtUp(t, inst, x.source)
@@ -316,7 +317,7 @@ func (x *losses) rejoin(inst *mysqltest.Instance) {
 	defer rig.Supervise(x.t, inst)()
 	wait.For(x.t, inst.Name+" to rejoin", rig.Paced(rig.CommandPause, func() error {
 		_ = os.Remove(filepath.Join(x.c.Dir, inst.Name+"-surplus.binlog"))
-		out, err := x.c.AwaitLeader().Run("server", "rejoin", inst.Name, "--rebuild", unseenEngines)
+		out, err := x.c.AwaitLeader().Run("server", "rejoin", inst.Name, "--rebuild")
 		return wait.That(err == nil, "%v\n%s", err, out)
 	}))
 }

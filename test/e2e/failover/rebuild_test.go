@@ -16,8 +16,14 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// unseenEngines accepts that the account of rig.Manage may not see the engines of a donor's tables.
-const unseenEngines = "--despite=not_innodb"
+// showEngines lets the account of rig.Manage see the engines of the tables, which a rebuild checks at its donor.
+func showEngines(t *testing.T, servers ...*mysqltest.Instance) {
+	t.Helper()
+	for _, inst := range servers {
+		rig.Execute(t, inst, "SET @was = @@super_read_only; SET GLOBAL super_read_only = OFF; SET sql_log_bin = 0; "+
+			"GRANT REFERENCES ON *.* TO manager; SET sql_log_bin = 1; SET GLOBAL super_read_only = @was")
+	}
+}
 
 // TestRebuild rebuilds an old source that has transactions which kingbus never received. kingbus
 // saves them, and replaces the data of the server with a copy of another one. No supervisor
@@ -38,6 +44,7 @@ func TestRebuild(t *testing.T) {
 	secret := rig.PasswordFile(t, dir)
 	rig.Manage(t, n, one, secret)
 	rig.Manage(t, n, two, secret)
+	showEngines(t, one, two)
 	rig.Execute(t, one, "CREATE DATABASE d; CREATE TABLE d.t (a INT PRIMARY KEY AUTO_INCREMENT); "+
 		"INSERT INTO d.t VALUES ()")
 	rig.AwaitCaughtUp(t, two, one)
@@ -58,11 +65,10 @@ func TestRebuild(t *testing.T) {
 			rig.Execute(t, old, fmt.Sprint("CHANGE REPLICATION SOURCE TO SOURCE_DELAY = 1, SOURCE_AUTO_POSITION = 1, ",
 				"SOURCE_HOST = '127.0.0.1', SOURCE_PORT = ", n.MySQLPort))
 		}
-		rig.Wants(t, n.Insist("server", "rejoin", old.Name, "--rebuild", unseenEngines, "--dry-run"),
-			"its errant transactions")
+		rig.Wants(t, n.Insist("server", "rejoin", old.Name, "--rebuild", "--dry-run"), "its errant transactions")
 		defer startAgain(t, old)()
 		defer writeInVain(t, old)()
-		return n.Run("server", "rejoin", old.Name, "--rebuild", unseenEngines)
+		return n.Run("server", "rejoin", old.Name, "--rebuild")
 	}
 	if out, err := rebuild(one, two); err != nil {
 		t.Fatalf("rebuild without a supervisor: %v\n%s", err, out)
@@ -87,11 +93,11 @@ func TestRebuild(t *testing.T) {
 	// Wrong rows with right GTIDs. The earlier copy of db2 must not count for the demand.
 	rig.Execute(t, two, "SET sql_log_bin = 0; SET GLOBAL read_only = OFF; DELETE FROM d.t")
 	rig.Wants(t, n.Insist("server", "rejoin", "db2", "--rebuild", "--dry-run"), "would get no copy")
-	rig.Wants(t, n.Insist("server", "rejoin", "db2", "--rebuild", "--force-copy", unseenEngines, "--dry-run"),
+	rig.Wants(t, n.Insist("server", "rejoin", "db2", "--rebuild", "--force-copy", "--dry-run"),
 		"a copy of db1", "including d")
 	rig.AwaitValue(t, two, "SELECT COUNT(*) + @@read_only FROM d.t", "0")
 	join := startAgain(t, two)
-	out, err := n.Run("server", "rejoin", "db2", "--rebuild", "--force-copy", unseenEngines)
+	out, err := n.Run("server", "rejoin", "db2", "--rebuild", "--force-copy")
 	join()
 	if err != nil {
 		t.Fatalf("a forced copy: %v\n%s", err, out)
@@ -121,7 +127,7 @@ func TestRebuildMemoryTable(t *testing.T) {
 	rig.Execute(t, two, "STOP REPLICA; SET GLOBAL read_only = OFF; INSERT INTO d.t VALUES (99); "+
 		"SET GLOBAL super_read_only = ON")
 	join := startAgain(t, two)
-	out, err := n.Run("server", "rejoin", "db2", "--rebuild", unseenEngines)
+	out, err := n.Run("server", "rejoin", "db2", "--rebuild", "--despite", "not_innodb") // the account cannot see d.m
 	join()
 	if err != nil {
 		t.Fatalf("rebuild: %v\n%s", err, out)
@@ -143,6 +149,7 @@ func TestRebuildMemoryTable(t *testing.T) {
 	rig.Execute(t, one, "INSERT INTO d.m VALUES (2), (3); DELETE FROM d.m WHERE a = 2")
 	rig.AwaitCaughtUp(t, two, one)
 	rig.AwaitValue(t, two, "SELECT GROUP_CONCAT(a) FROM d.m", "3")
+	n.Insist("finding", "accept", "unverified_copy", "db2")
 	n.Insist("source", "switch", "db2")
 }
 

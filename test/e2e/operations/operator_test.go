@@ -163,5 +163,5 @@ func (r *round) rejoin(s *server) {
 		return
 	}
 	defer rig.Supervise(r.t, s.Instance)()
-	r.command(line + " --rebuild --despite not_innodb") // this manager may not see the engines of the donor
+	r.command(line + " --rebuild")
 }

@@ -53,7 +53,7 @@ func startServer(t *testing.T, dir, name string, flavour mysqltest.Flavour, host
 		args = append(args, "--plugin-load-add=semisync_source.so", "--plugin-load-add=mysql_clone.so",
 			"--rpl-semi-sync-source-timeout="+noTimeout, "--innodb-redo-log-capacity=8M",
 			"--performance-schema-max-stage-classes=300") // otherwise, the process list shows no states
-		manager.Grants = instance.ManageGrants + ", " + instance.CloneGrants
+		manager.Grants = instance.ManageGrants + ", " + instance.CloneGrants + ", REFERENCES"
 		copier.Grants += ", BACKUP_ADMIN"
 	}
 	host := hosts.All[name]

@@ -270,6 +270,8 @@ func (s *site) restoresReplica(clone string) {
 	if o := s.inPlace(again, "--to=latest", "--variable", shortWords); o.Plan.Left != 1 {
 		s.Errorf("the plan has %d transactions, want 1", o.Plan.Left)
 	}
+	s.query(s.source, "DROP TABLE d.words") // later clones would have its doubt
+	s.awaitReplica()
 }
 
 // passesLockedDatabase replays a statement that the source has run while an XA transaction was prepared. Only on the
