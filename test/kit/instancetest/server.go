@@ -217,10 +217,7 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 		_, from, _ := strings.Cut(sql, " AS inventory FROM ")
 		return column(s.Inventory[strings.Fields(from)[0]])
 	case strings.HasSuffix(sql, " AS july"):
-		if zone, known := machineZones[s.Variables["system_time_zone"]+s.Country]; known {
-			return row("january july", zone...)
-		}
-		return column(nil)
+		return s.offsets()
 	case strings.HasSuffix(sql, " AS lacks_zone"): // a fake has no tables of time zones
 		return row("lacks_zone", "1")
 	case strings.Contains(sql, " AS uncloned "):
@@ -238,6 +235,14 @@ func (s *Server) Answer(sql string) (columns []string, rows [][]string) {
 		return columns, rows
 	}
 	return s.files(sql)
+}
+
+// offsets returns those of the machine's time zone in January and July.
+func (s *Server) offsets() (columns []string, rows [][]string) {
+	if zone, known := machineZones[s.Variables["system_time_zone"]+s.Country]; known {
+		return row("january july", zone...)
+	}
+	return column(nil)
 }
 
 func (s *Server) schema(sql string) (columns []string, rows [][]string) {
