@@ -134,10 +134,17 @@ func (b *backupRig) logical(dump []byte, dumped gtid.Set) {
 	}
 }
 
+// nextSecond comes before a gtid_purged that is set after a load. MySQL has the age of tables in whole seconds, so
+// kingbus could not tell otherwise which came first, and would have a doubt.
+const nextSecond = "DO SLEEP(1.1); "
+
 // load replaces the database d by a dump, and runs statements before and after that in the same
 // session.
 func (b *backupRig) load(before string, dump []byte, after string) {
 	b.Helper()
+	if after != "" {
+		after = nextSecond + after
+	}
 	b.source(before + "DROP DATABASE d;\n" + string(dump) + after)
 }
 
@@ -208,5 +215,5 @@ func (b *backupRig) follow(refusal string) {
 	if from < 0 || to < from {
 		b.Fatal("the refusal has no statements")
 	}
-	rig.Execute(b.T, b.server, refusal[from:to+1])
+	rig.Execute(b.T, b.server, nextSecond+refusal[from:to+1])
 }

@@ -206,7 +206,7 @@ func load(t *testing.T, inst *mysqltest.Instance, backup []byte, gap gtid.Set, w
 	if withGap {
 		rest := rig.ExecutedOf(t, inst).Subtract(gap)
 		rig.Execute(t, inst, "SET sql_log_bin = 0; DELETE FROM d.kept WHERE x = 0; RESET BINARY LOGS AND GTIDS; "+
-			"SET GLOBAL gtid_purged = '"+rest.Line()+"'")
+			nextSecond+"SET GLOBAL gtid_purged = '"+rest.Line()+"'")
 	}
 }
 
