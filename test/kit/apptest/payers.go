@@ -27,8 +27,10 @@ import (
 type Payers struct {
 	site *Site
 	// Clients names the frameworks and drivers. Each one has workersEach workers.
-	Clients []string
-	stops   []func()
+	Clients   []string
+	stops     []func()
+	processes []*cdctest.Process
+	checked   []int // the progress at the last call of CheckOnce
 
 	mu     sync.Mutex
 	paid   []int          // the last confirmed payment of each worker
@@ -44,7 +46,7 @@ func (s *Site) StartPayers() *Payers {
 	python := s.NewContainer("python3-django", "python3-mysqldb")
 	s.CreateDatabase("shop")
 	rig.Execute(s.T, s.Source, "CREATE TABLE shop.payments "+
-		"(id BIGINT AUTO_INCREMENT PRIMARY KEY, worker INT, n INT, part INT)")
+		"(id BIGINT AUTO_INCREMENT PRIMARY KEY, worker INT, n INT, part INT, KEY (worker, n))")
 	p := &Payers{site: s, errors: map[string]int{}}
 	const at = "://" + Database + "/shop?allowPublicKeyRetrieval=true&sslMode="
 	django := slices.Concat(p.add("Django", "DISABLED"), p.add("Django, TLS", "REQUIRED"))
@@ -59,6 +61,7 @@ func (s *Site) StartPayers() *Payers {
 	p.run("hikari", child.Through(s.Web.Through(),
 		cdctest.JavaClass("connectorj", "Payments", slices.Concat([]string{rig.Password}, java)...)))
 	p.runGo(native)
+	p.checked = make([]int, len(p.paid))
 	p.AwaitProgress()
 	return p
 }
@@ -75,6 +78,7 @@ func (p *Payers) add(client, how string) (args []string) {
 
 func (p *Payers) run(name string, cmd *exec.Cmd) {
 	process := cdctest.Start(p.site.T, p.site.Dir, name, cmd, func(line []byte) { p.note(string(line)) })
+	p.processes = append(p.processes, process)
 	p.stops = append(p.stops, func() { process.End(p.site.T) })
 }
 
@@ -211,6 +215,24 @@ func (p *Payers) Errors() (byClient map[string]int) {
 	defer p.mu.Unlock()
 	byClient, p.errors = p.errors, map[string]int{}
 	return byClient
+}
+
+// CheckOnce reports the payments that the source has stored twice since the last call, so that the log shows which
+// action has caused them.
+func (p *Payers) CheckOnce() {
+	t := p.site.T
+	t.Helper()
+	var recent []string
+	for worker, n := range p.checked {
+		recent = append(recent, fmt.Sprintf("worker = %d AND n >= %d", worker, n))
+	}
+	p.checked = p.progress()
+	rows, err := p.site.Source.Query(t.Context(), "SELECT worker, n FROM shop.payments WHERE "+
+		strings.Join(recent, " OR ")+" GROUP BY worker, n HAVING COUNT(*) > 2")
+	must(t, err)
+	if len(rows) > 0 {
+		t.Errorf("these payments (worker, n) are stored twice: %v", rows)
+	}
 }
 
 // Finish stops the workers. The source must have each confirmed payment exactly once, and no other. Finish returns

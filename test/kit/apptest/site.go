@@ -34,11 +34,11 @@ type Site struct {
 	Node *rig.Node
 	Web  *rig.Host
 
-	flavour   mysqltest.Flavour
-	hosts     *rig.Hosts
-	stopProxy func()
-	archive   string // its URL
-	work      string // a directory that scratch servers can enter
+	flavour mysqltest.Flavour
+	hosts   *rig.Hosts
+	proxy   *haproxy.Proxy
+	archive string // its URL
+	work    string // a directory that scratch servers can enter
 }
 
 // NewSite returns a site that can fail over. It needs root.
@@ -122,10 +122,9 @@ func (s *Site) startProxy() {
 	}
 	config, err := recipe.Writes(Database)
 	must(s.T, err)
-	proxy, err := binary.Start(haproxy.Options{Dir: s.Dir, Config: config, Connections: 100, Through: s.Web.Through()})
+	s.proxy, err = binary.Start(haproxy.Options{Dir: s.Dir, Config: config, Connections: 100, Through: s.Web.Through()})
 	must(s.T, err)
-	s.stopProxy = proxy.Kill
-	s.T.Cleanup(proxy.Kill)
+	s.T.Cleanup(s.proxy.Kill)
 }
 
 // CreateDatabase creates a database, and an account of the same name with rig.Password.
@@ -153,13 +152,21 @@ func (s *Site) awaitSource() {
 	})
 }
 
-// SwitchOver makes the replica the source. On a busy machine, kingbus may cancel a switchover because a write takes too
-// long. The operator then runs the command again.
-func (s *Site) SwitchOver() {
+// SwitchOver makes the replica the source. After a stall, kingbus may refuse or cancel a switchover. The operator then
+// runs the command again. The result is the number of commands that have failed.
+func (s *Site) SwitchOver() (failed int) {
 	s.T.Helper()
-	s.Node.Insist("source", "switch", s.Replica.Name)
+	wait.For(s.T, "the switchover to "+s.Replica.Name, rig.Paced(rig.CommandPause, func() error {
+		out, err := s.Node.Run("switchover", s.Replica.Name)
+		if err != nil {
+			failed++
+			s.T.Logf("the switchover to %s: %v: %s", s.Replica.Name, err, out)
+		}
+		return err
+	}))
 	s.Source, s.Replica = s.Replica, s.Source
 	s.awaitSource()
+	return failed
 }
 
 // AwaitFailover waits until kingbus has replaced a source that was killed. Then it starts that server, and waits for
@@ -239,7 +246,7 @@ func (s *Site) MoveToRestored() *mysqltest.Instance {
 	s.AwaitArchive()
 	data := filepath.Join(s.work, "restored")
 	s.OnBackupMachine("restore", "into", data, "--to", "latest")
-	s.stopProxy()
+	s.proxy.Kill()
 	return mysqltest.Start(s.T, mysqltest.Options{
 		Name: "restored", Flavour: s.flavour, Own: true, Through: s.Web.Through(), Dial: s.Web.Dial, Port: 3306,
 		Copy: &mysqltest.Instance{DataDir: data, ServerID: 1 << 30},
