@@ -133,3 +133,13 @@ func (m *Commands) writeWarnings(ctx context.Context, source mysqlctl.Server) (w
 	}
 	return warnings
 }
+
+// cutOffCode in Switch.Despite lets the drain go on despite open commits and silent nodes. Only a handover sets it,
+// because its server stops anyway.
+const cutOffCode = "open_commits"
+
+// cancelledInDrain reports whether a switchover has failed in StepDrain. It has changed no server, and its cause
+// usually passes.
+func cancelledInDrain(sw *roster.Switch) bool {
+	return sw.Step == roster.StepFailed && len(sw.Took) > 0 && sw.Took[len(sw.Took)-1].Step == roster.StepDrain
+}
