@@ -28,7 +28,7 @@ func eventsOf(all []journal.Event) (out []event) {
 		out = append(out, event{Event: e})
 		if e.Kind.Is("failover") || slices.Contains([]journal.Kind{
 			journal.SourceLost, journal.CommitsStalled, journal.SemiSyncStopped, journal.SwitchoverFailed,
-			journal.RewindFailed, journal.RejoinDeclined,
+			journal.RewindFailed, journal.RejoinDeclined, journal.ConnectionsCut,
 		}, e.Kind) {
 			out[len(out)-1].Level = warn
 		}

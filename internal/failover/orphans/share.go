@@ -150,6 +150,15 @@ func (k *Keeper) Lost(node string) bool {
 	return time.Since(k.book.heard(node)) > lostAfter*time.Second
 }
 
+// HadClients reports whether another node was heard from within some time, and had open sessions in its last list or
+// report. They may have ended since, because only a new or dropped session causes a list.
+func (k *Keeper) HadClients(node string, within time.Duration) bool {
+	k.book.mu.Lock()
+	defer k.book.mu.Unlock()
+	n := k.book.nodes[node]
+	return n != nil && time.Since(n.heard) < within && len(n.listed)+len(n.recent) > 0
+}
+
 // Receive takes the list of a node.
 func (k *Keeper) Receive(_ context.Context, l List) (struct{}, error) {
 	err := k.book.take(l, time.Now())

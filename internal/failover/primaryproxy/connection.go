@@ -22,9 +22,10 @@ type connection struct {
 	drains         *drains
 	farewell       []byte // the last bytes of the source, if holdFarewell has kept them from the client
 
-	mu       sync.Mutex // guards dialogue, and the change of sealed: see seal.go
+	mu       sync.Mutex // guards dialogue and cut, and the change of sealed: see seal.go
 	dialogue dialogue
 	sealed   atomic.Bool // no further request may pass
+	cut      bool        // see Forwarder.noteCut
 
 	sending      atomic.Bool   // a piece of a response is held, or on its way
 	sessionEnded atomic.Bool   // an idle client notices that only with its next request
@@ -96,8 +97,8 @@ func (c responses) sent() { c.sending.Store(false) }
 func (c *connection) hangUp() { _ = c.client.SetReadDeadline(time.Now()) }
 
 // relay moves data until both directions have ended. first reports whether this node has closed the connection to
-// the source before the source did. It calls drop if the source may keep the session.
-func (c *connection) relay(s spares, drop func()) (first bool, err error) {
+// the source before the source did. It calls silenced with the result of reading the responses.
+func (c *connection) relay(s spares, silenced func(error)) (first bool, err error) {
 	ended, done := make(chan struct{}), make(chan error)
 	go func() {
 		err := s.transfer(c.server, c.client, requests{c})
@@ -111,9 +112,7 @@ func (c *connection) relay(s spares, drop func()) (first bool, err error) {
 		done <- err
 	}()
 	err = s.transfer(c.client, c.server, responses{c})
-	if !c.endedBySource(err) {
-		drop()
-	}
+	silenced(err)
 	_ = c.client.CloseWrite()
 	switch {
 	case errors.Is(err, errUnproven): // the session must not keep its locks until the client notices

@@ -19,7 +19,8 @@ import (
 //	assumed   BEGIN or SET autocommit, if the       after schedule.grace, or as in idle if the guess is
 //	          flags are hidden                      old, or if such guesses lead to no COMMIT
 //	finished  COMMIT or ROLLBACK                    after a silence of tidyTime, or of restoreTime if the
-//	                                                driver sets autocommit. Its clean-up passes
+//	                                                driver sets autocommit. Its clean-up passes. No silence
+//	                                                is long enough while the port expects one
 //	tidying   SET autocommit in finished            after a silence of tidyTime. Short requests pass
 //	reset     two bare commands in finished, as a   after a silence of tidyTime. Requests of any length
 //	          pool's ping and reset are             pass, up to and including the next ping
@@ -37,7 +38,9 @@ type dialogue struct {
 
 	assumedAt time.Duration // when the stage assumed was last entered
 	guesses   int           // how often that has happened since the last COMMIT
-	restores  bool          // the driver has set autocommit, and has not yet failed to do so after a COMMIT
+	endedAt   time.Duration // when the last COMMIT got its response; 0 before the first one
+	toggled   int           // how often the driver has set autocommit since it last failed to do so after a COMMIT
+	manual    bool          // autocommit is probably off
 	cleanUps  int           // how many more requests may pass as a clean-up
 	repeats   int           // how many requests like COMMIT have passed as one, each with a clean-up of its own
 	doubtful  bool          // the last request like COMMIT got more than a bare OK, so it may have been a read
@@ -57,8 +60,12 @@ const (
 )
 
 const (
-	// restoreTime is how long a drain waits for a SET autocommit that it expects, and tidyTime for other clean-ups.
+	// restoreTime is how long a driver that is not stalled may take for SET autocommit, and tidyTime for other
+	// clean-ups.
 	restoreTime, tidyTime = 500 * time.Millisecond, 20 * time.Millisecond
+	// After sureToggles, a driver has turned autocommit off, on, and off again, so it will turn it on again. If it
+	// has not done so for longestStall, its connection is idle.
+	sureToggles, longestStall = 3, 10 * time.Second
 	// maxCleanUps is enough to restore read-only, autocommit, the isolation level and the database. After a
 	// reset, Connector/Python sets the character set, autocommit, the time zone and the SQL mode, and then pings.
 	maxCleanUps = 5
@@ -83,7 +90,8 @@ type schedule struct {
 	search time.Duration
 	// grace is how long logins and transactions may go on.
 	grace time.Duration
-	// last is how long a clean-up may pass. Any statement can look like one, and needs time for its response.
+	// last is how long a clean-up may pass, unless it is expected. Any statement can look like one, and needs time
+	// for its response.
 	last time.Duration
 }
 
@@ -97,6 +105,29 @@ type moment struct {
 // waiting reports whether the source owes the client something.
 func (d *dialogue) waiting() bool { return d.asked != none || d.running }
 
+// expects reports whether the driver has yet to restore autocommit after its COMMIT. A stalled driver looks like an
+// idle one that leaves autocommit off. So the COMMIT must be recent when the drain begins, and the drain itself never
+// changes the result.
+func (d *dialogue) expects(m moment) bool {
+	if d.stage != finished || d.cleanUps == 0 || d.toggled == 0 || !d.manual {
+		return false
+	}
+	age := m.now - m.passed - d.endedAt
+	return d.toggled >= sureToggles && age < longestStall || !d.doubtful && age < restoreTime
+}
+
+// unsettled reports whether a COMMIT or its clean-up is open, so that a cut could look like its failure.
+func (d *dialogue) unsettled(m moment) bool {
+	tidies := !d.waiting() && d.received < longResponse && m.now-d.silent < d.cleanUpTime(m)
+	return d.asked == ends || d.expects(m) || tidies
+}
+
+// inDoubt reports whether a cut leaves the client unsure of the result of its work. A bare command changes no data,
+// and can be COM_QUIT.
+func (d *dialogue) inDoubt(m moment) bool {
+	return !m.loggingIn && d.asked != bare && (d.waiting() || d.expects(m) && !d.pinged)
+}
+
 // request notes a request that passes.
 func (d *dialogue) request(k kind) {
 	if d.reporting { // it was a whole response, and this connection is likely to get more of that length
@@ -107,16 +138,27 @@ func (d *dialogue) request(k kind) {
 
 // response notes a piece of a response. piece is nil if its data has stayed in the kernel.
 func (d *dialogue) response(piece []byte, now time.Duration) {
-	r := d.replyOf(piece, d.reporting)
+	if !d.known {
+		d.noteGreeting(piece)
+	}
+	r, ended := d.replyOf(piece, d.reporting), d.stage == finished
 	switch {
+	case r.inside && ended:
+		d.stage, d.toggled = begun, 0
 	case r.inside:
-		d.stage, d.restores = begun, d.restores && d.stage != finished
+		d.stage = begun
 	case d.stage == begun && r.outside: // whatever the length of the request
-		d.stage, d.cleanUps, d.repeats = finished, maxCleanUps, 0
+		d.stage, d.cleanUps, d.repeats, d.endedAt, d.doubtful = finished, maxCleanUps, 0, now, false
+	case d.asked == semicolon && r.ok && d.opaque() && d.endedAt > 0 && d.toggled == 0:
+		d.stage, d.semicolons = idle, true
 	case d.stage != begun && d.asked != none:
 		d.advance(r.ok, now)
 	}
-	d.restores = d.restores || d.asked == toggles && r.ok
+	if d.asked == toggles && r.ok { // after a read that looked like a COMMIT, it may begin a transaction
+		d.toggled, d.manual = min(d.toggled+1, sureToggles), !ended || d.doubtful && !d.manual
+		d.semicolons = false
+	}
+	d.manual = d.manual && !r.autocommit
 	d.pinged = d.asked == bare
 	d.asked, d.running, d.reporting, d.silent = none, r.unfinished, r.mayBeReport, now
 	d.received += cmp.Or(len(piece), longResponse)
@@ -129,13 +171,15 @@ func (d *dialogue) advance(ok bool, now time.Duration) {
 		k = short
 	}
 	if k == ends {
-		d.doubtful = !ok
+		d.doubtful, d.endedAt = !ok, now
 	}
 	if d.cleansUp(k) {
 		d.cleanUp(k)
 		return
 	}
-	d.restores = d.restores && (d.stage != finished || d.doubtful)
+	if d.stage == finished && !d.doubtful {
+		d.toggled = 0
+	}
 	switch {
 	case k == ends:
 		d.stage, d.cleanUps, d.repeats, d.guesses = finished, maxCleanUps, 0, 0
@@ -173,11 +217,14 @@ func (d *dialogue) cleansUp(k kind) bool {
 	case d.stage == reset:
 		return k != begins && k != ends
 	}
-	return d.stage == tidying && (k == short || k == none)
+	return d.stage == tidying && (k == short || k == semicolon || k == none)
 }
 
 // dueBefore reports whether the connection should be sealed, so that a request which has arrived does not pass.
 func (d *dialogue) dueBefore(k kind, m moment) bool {
+	if d.expects(m) && (k == toggles || k == bare) {
+		return false
+	}
 	if k == bare { // a late ping is a pool's check before the next use, and so the best place for a cut
 		return (!d.cleansUp(k) || m.now-d.silent >= d.cleanUpTime(m)) && d.due(m)
 	}
@@ -189,7 +236,7 @@ func (d *dialogue) cleanUpTime(m moment) time.Duration {
 	switch {
 	case m.passed >= m.last || !d.cleansUp(short):
 		return 0
-	case d.stage == finished && d.restores:
+	case d.stage == finished && d.toggled > 0:
 		return restoreTime
 	}
 	return tidyTime
@@ -197,7 +244,7 @@ func (d *dialogue) cleanUpTime(m moment) time.Duration {
 
 // dueInSilence reports whether the connection should be sealed without waiting for its next request.
 func (d *dialogue) dueInSilence(m moment) bool {
-	if d.reporting && m.now-m.passed-d.silent < reportTime {
+	if d.expects(m) || d.reporting && m.now-m.passed-d.silent < reportTime {
 		return false
 	}
 	patience := d.cleanUpTime(m)

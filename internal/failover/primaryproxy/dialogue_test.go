@@ -2,6 +2,7 @@ package primaryproxy
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -106,6 +107,7 @@ func TestRecordedDrivers(t *testing.T) {
 		"Go": {8, nil, turns{{22, 11}, {60, 97}, {41, 11}, {9, 60, 97}, {41, 11}}, turns{{9, 11, 11}}, nil},
 	} {
 		k := overTLS(c.certificate)
+		k.attributes = strings.HasSuffix(name, "Connector/J")
 		request := func(turn []int) (piece []byte) {
 			for _, content := range turn[:len(turn)-1] {
 				piece = append(piece, encrypted(content)...)
@@ -127,7 +129,7 @@ func TestRecordedDrivers(t *testing.T) {
 			if c.tidy == nil {
 				play("commit", c.commit, tidyTime)
 			} else {
-				play("commit", c.commit, restoreTime)
+				play("commit", c.commit, PauseTime)
 				if !k.passes(request(c.tidy[0])) {
 					t.Errorf("%s: the clean-up does not pass", name)
 				}
@@ -159,8 +161,12 @@ func TestPatience(t *testing.T) {
 		"an old guess":            {[]string{"START TRANSACTION", longInsert}, time.Second, 0},
 		"COMMIT":                  {[]string{"BEGIN", longInsert, "COMMIT"}, 0, tidyTime},
 		"an old COMMIT":           {[]string{manual, longInsert, "COMMIT"}, time.Second, 0},
-		"autocommit is off":       {[]string{manual, longInsert, "ROLLBACK"}, 0, restoreTime},
-		"another clean-up first":  {[]string{manual, "COMMIT", "ROLLBACK", "USE the_shop"}, 0, restoreTime},
+		"autocommit is off":       {[]string{manual, longInsert, "ROLLBACK"}, 0, PauseTime},
+		"another clean-up first":  {[]string{manual, "COMMIT", "ROLLBACK", "USE the_shop"}, 0, PauseTime},
+		"a stall before it":       {[]string{manual, autocommit, manual, "COMMIT"}, 9 * time.Second, PauseTime},
+		"idle after restoring":    {[]string{manual, autocommit, manual, "COMMIT"}, longestStall, 0},
+		"Django after USE":        {[]string{manual, "COMMIT", autocommit, manual, "USE abc", "COMMIT"}, 0, PauseTime},
+		"Knex":                    {[]string{"BEGIN;", longInsert, "COMMIT;", "BEGIN;"}, 0, 0},
 		"autocommit is restored":  {[]string{manual, longInsert, "COMMIT", autocommit}, 0, tidyTime},
 		"the next transaction":    {[]string{manual, "COMMIT", autocommit, manual}, 0, grace},
 		"autocommit stays off":    {[]string{manual, longInsert, "COMMIT", longInsert, "COMMIT"}, 0, tidyTime},
@@ -209,8 +215,13 @@ func TestShortRead(t *testing.T) {
 	k.run(manual)
 	k.exchange(k.wrap(query("SELECT 1")), encrypted(60))
 	k.run(longInsert, "COMMIT")
-	if got := k.patience(); got != restoreTime {
-		t.Errorf("the drain waits %v for the clean-up, want %v", got, restoreTime)
+	if got := k.patience(); got != PauseTime {
+		t.Errorf("the drain waits %v for the clean-up, want %v", got, PauseTime)
+	}
+	k.run(autocommit, manual, "COMMIT", autocommit, longInsert)
+	k.exchange(k.wrap(query("SELECT 1")), encrypted(60))
+	if got := k.patience(); got > restoreTime {
+		t.Errorf("the drain waits %v after the check of an idle connection", got)
 	}
 }
 
@@ -236,7 +247,7 @@ func TestPoolReset(t *testing.T) {
 			}
 		}
 		k.run(longInsert, "COMMIT")
-		if k.now += restoreTime; k.passes(k.wrap(ping)) {
+		if k.now += pauseSchedule.grace + restoreTime; k.passes(k.wrap(ping)) {
 			t.Errorf("overhead %d: the check of an idle connection passes", k.overhead)
 		}
 	}
@@ -257,9 +268,12 @@ func TestStatusFlags(t *testing.T) {
 		{manual, okWith(0), 0},
 		{longInsert, inside, pauseSchedule.grace},
 		{"DO 1+1", inside, pauseSchedule.grace},
-		{"COMMIT /* the checkout of the shop */", okWith(0), restoreTime},
+		{"COMMIT /* the checkout of the shop */", okWith(0), PauseTime},
 		{longInsert, inside, pauseSchedule.grace},
 		{"COMMIT", okWith(0), tidyTime},
+		{manual, okWith(wire.StatusAutocommit), tidyTime},
+		{longInsert, inside, pauseSchedule.grace},
+		{"COMMIT", okWith(wire.StatusAutocommit), restoreTime},
 		{"SELECT 1; ALTER TABLE t ADD c INT", slices.Concat(packet(1, 1), more), PauseTime},
 	} {
 		k.exchange(query(step.request), step.response)
@@ -269,12 +283,14 @@ func TestStatusFlags(t *testing.T) {
 	}
 }
 
-// TestLateCleanUp: in a stop, whatever looks like a clean-up passes only while it has time for its response.
+// TestLateCleanUp: in a stop, whatever looks like a clean-up passes only while it has time for its response. The
+// expected one always passes.
 func TestLateCleanUp(t *testing.T) {
 	k, limit := overTLS(emptyCertificate), 5*time.Second
 	k.run(manual, "COMMIT")
 	for passed, want := range map[time.Duration]bool{limit - OrdinaryTime - 1: false, limit - OrdinaryTime: true} {
-		if k.dueBefore(toggles, moment{schedule: stopSchedule(limit), now: k.now, passed: passed}) != want {
+		m := moment{schedule: stopSchedule(limit), now: k.now + passed, passed: passed}
+		if k.dueBefore(short, m) != want || k.dueBefore(toggles, m) || k.dueInSilence(m) {
 			t.Errorf("after %v: want %t", passed, want)
 		}
 	}

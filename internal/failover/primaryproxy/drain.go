@@ -2,6 +2,7 @@ package primaryproxy
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -16,6 +17,9 @@ import (
 // it passes no further request, and closes only its sending side. The source completes its response, finds the end
 // of its input, and closes the connection. The port seals only after a response has begun, because MariaDB gives up
 // its wait for a lock if the input ends. dialogue chooses the moment.
+//
+// No timer seals a connection whose COMMIT or expected clean-up is open, because any process can stall. The drain
+// reports such connections instead. A switchover is then cancelled, and only a stop cuts them off.
 
 const (
 	// OrdinaryTime is how long a statement may take and still be sure of its response in a drain.
@@ -24,15 +28,18 @@ const (
 	PauseTime = 1800 * time.Millisecond
 )
 
-// pauseSchedule is short, because new connections wait. A clean-up may pass until the end, because a switchover cuts
+// pauseSchedule is short, because new connections wait. A clean-up may pass at any time, because a switchover cuts
 // off no write.
-var pauseSchedule = schedule{search: 80 * time.Millisecond, grace: 750 * time.Millisecond, last: PauseTime}
+var pauseSchedule = schedule{search: 80 * time.Millisecond, grace: 750 * time.Millisecond, last: math.MaxInt64}
 
 // Unfinished is what a drain still waits for. Nodes send it to each other, so the names in JSON must not change.
 type Unfinished struct {
 	// Sessions are the connection ids at the source. An id is 0 if the source has not sent it yet.
 	Sessions []uint32 `json:"sessions,omitempty"`
-	// Held means that the Gate has held a response during the whole wait.
+	// Commits is the number of connections whose COMMIT, or the clean-up after it, is open.
+	Commits int `json:"commits,omitempty"`
+	// Held means that the source must not be fenced: the Gate has held a response during the whole wait, or there
+	// are Commits. A leader before 0.10.0 knows only this field.
 	Held bool `json:"held,omitempty"`
 }
 
@@ -74,14 +81,15 @@ func (f *Forwarder) Resume() {
 }
 
 // SealAll also seals the connections that seem to wait for a response. Some requests have none, so such a
-// connection could otherwise begin a write at any time.
-func (f *Forwarder) SealAll() {
+// connection could otherwise begin a write at any time. It spares the Unfinished.Commits, and returns their number.
+func (f *Forwarder) SealAll() (commits int) {
 	open, _ := f.unfinished()
 	for _, c := range open {
-		c.mu.Lock()
-		c.seal()
-		c.mu.Unlock()
+		if c.unsettled(true) {
+			commits++
+		}
 	}
+	return commits
 }
 
 // Await seals the silent connections of a drain, and waits up to a limit until the source has ended all sessions.
@@ -100,9 +108,12 @@ func (f *Forwarder) Await(ctx context.Context, limit time.Duration) (left Unfini
 		}
 		for _, c := range open {
 			left.Sessions = append(left.Sessions, c.id.Load())
+			if c.unsettled(false) {
+				left.Commits++
+			}
 		}
 		slices.Sort(left.Sessions)
-		left.Held = f.Status().HoldingSeconds > passed.Seconds()
+		left.Held = left.Commits > 0 || f.Status().HoldingSeconds > passed.Seconds()
 		return left
 	}
 }

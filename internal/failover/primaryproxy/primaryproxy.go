@@ -36,6 +36,8 @@ type Config struct {
 	Opening func(ctx context.Context, target string) (bool, error)
 	// NoTarget returns why there is no target. It must not wait. Optional.
 	NoTarget func() Reason
+	// Cut reports connections whose clients may repeat committed work. It must not wait. Optional.
+	Cut func(Cut)
 	// Prover returns the Prover for a target.
 	Prover func(target string) Prover
 	// Allowed reports whether a client may connect. It must not wait. nil allows all clients.
@@ -52,6 +54,7 @@ type Forwarder struct {
 	log    *slog.Logger
 	spares spares
 	counts counts
+	cuts   cuts
 	gates  sync.WaitGroup // the goroutines of gate and route
 
 	sessions notify.Broadcast // see SessionsChanged
@@ -114,6 +117,7 @@ func (f *Forwarder) Target(address string) {
 
 // closeAll ends the connections to the target, and what they share. The caller holds mu.
 func (f *Forwarder) closeAll() {
+	f.noteCuts("")
 	for c := range f.open {
 		f.drop(c)
 	}
@@ -154,6 +158,7 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 	// A load balancer tries another node after a refused connection, but not after an error from MySQL.
 	context.AfterFunc(f.draining, func() { _ = l.Close() })
 	defer func() { _ = l.Close() }()
+	defer f.reportCuts()
 	defer f.gates.Wait()
 	defer f.Target("")
 	defer f.spares.close()
@@ -269,10 +274,13 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
 	}
 	defer c.lane.Close()
 	defer f.forget(c)
-	first, err := c.relay(f.spares, func() {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.drop(c)
+	first, err := c.relay(f.spares, func(err error) {
+		f.noteLoss(c, err)
+		if !c.endedBySource(err) { // it may keep the session
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.drop(c)
+		}
 	})
 	_ = c.server.Close()
 	if first {

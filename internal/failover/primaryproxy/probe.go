@@ -82,6 +82,7 @@ func (f *Forwarder) Disconnect() {
 	defer f.mu.Unlock()
 	if len(f.open) > 0 {
 		f.log.Warn("closing connections of applications: nothing arrives from the source", "closed", len(f.open))
+		f.noteCuts(SourceUnreachable)
 		f.closeAll()
 	}
 }

@@ -10,32 +10,35 @@ import (
 type kind uint8
 
 const (
-	none     kind = iota // no request, or COM_STMT_CLOSE, which gets no response
-	ordinary             // a long request
-	bare                 // a command without arguments: a ping, or the reset of the session
-	short                // it could restore a setting of the session
-	begins               // BEGIN, START TRANSACTION
-	ends                 // COMMIT, ROLLBACK
-	toggles              // SET autocommit=0, SET AUTOCOMMIT = 1
+	none      kind = iota // no request, or COM_STMT_CLOSE, which gets no response
+	ordinary              // a long request
+	bare                  // a command without arguments: a ping, or the reset of the session
+	short                 // it could restore a setting of the session
+	begins                // BEGIN, START TRANSACTION
+	ends                  // COMMIT, ROLLBACK
+	toggles               // SET autocommit=0, SET AUTOCOMMIT = 1
+	semicolon             // a short request with the length of "COMMIT;": see framing.semicolons
 )
 
-// kindOf judges a request by the length of its payload.
-func kindOf(payload int) kind {
-	const command, attributes, closeStatement, longestShort = 1, 2, 5, 64 // an empty list of query attributes
-	for _, text := range [...]int{payload - command, payload - command - attributes} {
-		switch text {
-		case len("BEGIN"), len("START TRANSACTION"):
-			return begins
-		case len("COMMIT"), len("ROLLBACK"):
-			return ends
-		case len("SET autocommit=0"), len("SET AUTOCOMMIT = 0"):
-			return toggles
-		}
+// judge returns the kind of a request by the length of its payload.
+func (f *framing) judge(payload int) kind {
+	const command, emptyAttributes, closeStatement, longestShort = 1, 2, 5, 64
+	text := payload - command
+	if f.attributes {
+		text -= emptyAttributes
 	}
 	switch {
+	case text == len("SET autocommit=0"), text == len("SET AUTOCOMMIT = 0"):
+		return toggles
+	case !f.semicolons && (text == len("BEGIN") || text == len("START TRANSACTION")):
+		return begins
+	case !f.semicolons && (text == len("COMMIT") || text == len("ROLLBACK")):
+		return ends
+	case text == len("COMMIT;"):
+		return semicolon
 	case payload == command:
 		return bare
-	case payload == closeStatement:
+	case payload == closeStatement, payload < 0: // a TLS alert is shorter than the header of a packet
 		return none
 	case payload > command && payload <= longestShort:
 		return short
@@ -48,6 +51,8 @@ const (
 	compressedHeader = 7
 	// javaPadding is what Java adds to each record of TLS 1.3.
 	javaPadding = 16
+	// queryAttributes is CLIENT_QUERY_ATTRIBUTES. MySQL's client sets it even if the server has not offered it.
+	queryAttributes = 1 << 27
 )
 
 // framing is what a connection puts around its packets.
@@ -57,6 +62,18 @@ type framing struct {
 	progress   bool // the client has asked MariaDB for progress reports
 	overhead   int  // of a TLS record; 0 without TLS
 	unpadded   bool // a record of the client was too short to have javaPadding
+	// attributes means that each query begins with a list of attributes. Until known, it is the source's offer.
+	attributes bool
+	// semicolons means that the client seems to end its statements with one, as Knex does. Its "BEGIN;" has the
+	// length of COMMIT, so its transactions count as unrecognized.
+	semicolons bool
+}
+
+// noteGreeting learns from the first piece of the source.
+func (f *framing) noteGreeting(piece []byte) {
+	if g, err := wire.ParseGreeting(piece[min(len(piece), packetHeader):]); err == nil {
+		f.attributes = g.Capabilities&queryAttributes != 0
+	}
 }
 
 // opaque reports whether the port can see only lengths.
@@ -66,8 +83,9 @@ func (f *framing) opaque() bool { return f.overhead > 0 || f.compressed }
 func (f *framing) noteLogin(piece []byte, overhead int) {
 	const mariaCapabilities, mariaProgress = packetHeader + 28, 1
 	if !f.known && len(piece) > mariaCapabilities {
-		f.compressed = binary.LittleEndian.Uint32(piece[packetHeader:])&
-			(wire.ClientCompress|wire.ClientZstdCompression) != 0
+		capabilities := binary.LittleEndian.Uint32(piece[packetHeader:])
+		f.compressed = capabilities&(wire.ClientCompress|wire.ClientZstdCompression) != 0
+		f.attributes = f.attributes && capabilities&queryAttributes != 0
 		f.progress = piece[mariaCapabilities]&mariaProgress != 0
 	}
 	f.known, f.overhead = true, overhead
@@ -87,7 +105,7 @@ func (f *framing) kindOf(piece []byte) kind {
 				size -= javaPadding
 			}
 		}
-		if k := kindOf(size - f.headers()); k != none {
+		if k := f.judge(size - f.headers()); k != none {
 			last = k
 		}
 		if piece = rest; len(piece) == 0 {

@@ -15,6 +15,8 @@ type reply struct {
 	unfinished, mayBeReport bool
 	// inside and outside mean that the piece shows whether a transaction is open.
 	inside, outside bool
+	// autocommit means that the piece shows that autocommit is on.
+	autocommit bool
 }
 
 // longestOK is the longest payload of an OK that reports a changed setting. The result of SELECT 1 is longer.
@@ -50,7 +52,7 @@ func (f *framing) replyOf(piece []byte, reporting bool) (r reply) {
 	if ok && !alone { // a row can look like an OK
 		return r
 	}
-	r.ok = ok
+	r.ok, r.autocommit = ok, status&wire.StatusAutocommit != 0
 	r.unfinished = status&wire.StatusMoreResults != 0 || bytes.HasPrefix(last[packetHeader:], progressReport)
 	if !r.unfinished { // the first of several results does not show how the request ends
 		r.inside = status&wire.StatusInTransaction != 0 // without autocommit, a read begins a transaction, too

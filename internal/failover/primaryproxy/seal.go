@@ -1,6 +1,7 @@
 package primaryproxy
 
 import (
+	"cmp"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -84,11 +85,31 @@ func (c *connection) sealIf(due func(moment) bool) {
 		if d == nil || c.sealed.Load() {
 			continue
 		}
-		now := time.Now()
-		if due(moment{d.schedule, now.Sub(c.since), now.Sub(d.began), c.login.pending()}) {
+		if due(c.momentOf(d)) {
 			c.seal()
 		}
 	}
+}
+
+func (c *connection) momentOf(d *drain) moment {
+	now := time.Now()
+	return moment{d.schedule, now.Sub(c.since), now.Sub(d.began), c.login.pending()}
+}
+
+// now returns the present moment of a drain in progress, or else of one that begins now.
+func (c *connection) now() moment {
+	return c.momentOf(cmp.Or(c.drains.paused.Load(), c.drains.stopping.Load(), &drain{began: time.Now()}))
+}
+
+// unsettled reports whether a COMMIT or its clean-up is open. If not, it seals the connection on request.
+func (c *connection) unsettled(orSeal bool) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	open := c.dialogue.unsettled(c.now())
+	if !open && orSeal {
+		c.seal()
+	}
+	return open
 }
 
 // seal ends the requests of a connection. The caller holds mu.

@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -12,6 +13,9 @@ import (
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/raftlog/meta"
 )
+
+// DownAfter is the silence after which a node counts as down, so that it no longer cancels a switchover.
+const DownAfter = 10 * time.Second
 
 const (
 	// drainLease is how long a port stays paused after the last request. So it forwards again even if the cluster
@@ -28,7 +32,7 @@ type DrainRequest struct {
 	Switch   uint64      `json:"switch,string"`
 	Step     roster.Step `json:"step"`
 	Revision uint64      `json:"revision"`
-	// Last means that the remaining sessions run no write, so the port seals them, too.
+	// Last means that the remaining sessions run no write, so the port seals them, too, except for open commits.
 	Last bool `json:"last,omitempty"`
 }
 
@@ -60,7 +64,7 @@ func (q DrainRequest) limit() time.Duration {
 type PausingPort interface {
 	Pause()
 	Resume()
-	SealAll()
+	SealAll() (commits int)
 	Await(ctx context.Context, limit time.Duration) primaryproxy.Unfinished
 }
 
@@ -109,17 +113,23 @@ func (d *Drainer) Answer(ctx context.Context, q DrainRequest) (primaryproxy.Unfi
 		d.port.Pause()
 	}
 	d.newest, d.until = q, time.Now().Add(drainLease)
+	var spared int
 	if q.Last {
-		d.port.SealAll()
+		spared = d.port.SealAll()
 	}
 	d.mu.Unlock()
-	return d.port.Await(ctx, q.limit()), nil
+	left := d.port.Await(ctx, q.limit())
+	if len(left.Sessions) > 0 && spared > left.Commits { // any write can have passed as a clean-up since then
+		left.Commits, left.Held = spared, true
+	}
+	return left, nil
 }
 
 // AskPort calls Drainer.Answer at one node.
 type AskPort func(context.Context, DrainRequest) (primaryproxy.Unfinished, error)
 
-// Ports returns the ports of the nodes that may be running, by the name of the node.
+// Ports returns the ports of the nodes that may be running, by the name of the node. A node that is down, or that had
+// no clients, has nothing unfinished even if it does not reply.
 type Ports func() map[string]AskPort
 
 // Drain sends a request to all ports. It returns what they have not finished, and the nodes that have not replied.
@@ -134,12 +144,14 @@ func (p Ports) Drain(ctx context.Context, q DrainRequest) (left primaryproxy.Unf
 			mu.Lock()
 			defer mu.Unlock()
 			left.Sessions, left.Held = append(left.Sessions, one.Sessions...), left.Held || one.Held
+			left.Commits += one.Commits
 			if !replied {
 				silent = append(silent, name)
 			}
 		})
 	}
 	asked.Wait()
+	slices.Sort(silent)
 	return left, silent
 }
 

@@ -13,9 +13,9 @@ import (
 
 type pausingPort struct{ paused bool }
 
-func (p *pausingPort) Pause()  { p.paused = true }
-func (p *pausingPort) Resume() { p.paused = false }
-func (*pausingPort) SealAll()  {}
+func (p *pausingPort) Pause()     { p.paused = true }
+func (p *pausingPort) Resume()    { p.paused = false }
+func (*pausingPort) SealAll() int { return 0 }
 
 func (*pausingPort) Await(context.Context, time.Duration) (none primaryproxy.Unfinished) { return none }
 

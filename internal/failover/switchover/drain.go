@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -81,29 +82,49 @@ func (r *Runner) drain(ctx context.Context, sw *roster.Switch, from mysqlctl.Ser
 			seen, err = r.fleet.Store.Await(ctx, seen.Revision)
 		}
 	})
-	q := routing.DrainFor(now)
-	left, silent := r.cfg.Ports.Drain(ctx, q)
-	if len(left.Sessions)+len(silent) == 0 {
-		return nil
-	}
-	writes, err := runningWrites(ctx, r.connector(sw), from)
-	if err != nil {
-		return fmt.Errorf("cannot find out whether applications still write, so the source was not changed: %w", err)
-	}
-	for _, w := range writes {
-		// The sessions of a silent node are not known, but it has passed no request for a second.
-		if w.Long() || slices.Contains(left.Sessions, w.ID) || len(silent) > 0 && w.Seconds > 0 {
-			return tooLong(w, "the source was not changed")
+	// A write can end just before a look at the source, and a stalled source can begin one just after it. So the
+	// switchover only goes on without sessions that have been sealed before a look, and still run after it.
+	const looks = 2
+	for q, look := routing.DrainFor(now), 0; ; q.Last, look = true, look+1 {
+		left, silent := r.cfg.Ports.Drain(ctx, q)
+		if len(left.Sessions)+len(silent) == 0 {
+			return nil
+		}
+		if err := unsafeCut(left, silent, q.Last); err != nil && !sw.Overrules(cutOffCode) {
+			return err
+		}
+		if look == looks {
+			r.cfg.Log.Warn("the switchover goes on without waiting for the remaining connections",
+				"connections", len(left.Sessions), "open_commits", left.Commits, "silent_nodes", silent)
+			return nil
+		}
+		writes, err := runningWrites(ctx, r.connector(sw), from)
+		if err != nil {
+			return fmt.Errorf("cannot find out whether applications still write, so the source was not changed: %w",
+				err)
+		}
+		for _, w := range writes {
+			if w.Long() || slices.Contains(left.Sessions, w.ID) {
+				return tooLong(w, "the source was not changed")
+			}
 		}
 	}
-	q.Last = true // a write may have ended just now, so its response gets a moment to pass
-	if left, silent = r.cfg.Ports.Drain(ctx, q); left.Held {
+}
+
+// unsafeCut returns an error if a fence could make an application repeat a committed transaction. last is that of
+// the request.
+func unsafeCut(left primaryproxy.Unfinished, silent []string, last bool) error {
+	switch {
+	case len(silent) > 0:
+		return fmt.Errorf("a node that has clients does not reply (%s), so the source was not changed: try again; "+
+			"a node that stays silent for %v counts as down", strings.Join(silent, ", "), routing.DownAfter)
+	case left.Commits > 0:
+		return fmt.Errorf("a COMMIT or the driver's clean-up after it has not finished in time (connections: %d), so "+
+			"the source was not changed: try again; if this repeats, look for a stall of the source or of an "+
+			"application in `kingbus status` and `kingbus source connections`", left.Commits)
+	case left.Held && last:
 		return errors.New("a port cannot verify that kingbus has the last commits, so the source was not changed: " +
 			"see `kingbus status`, and try again")
-	}
-	if len(left.Sessions)+len(silent) > 0 {
-		r.cfg.Log.Warn("the switchover goes on without waiting for long reads, or for nodes that do not reply",
-			"connections", len(left.Sessions), "silent_nodes", silent)
 	}
 	return nil
 }

@@ -17,25 +17,40 @@ type drainedPort struct {
 	drainer *routing.Drainer
 	paused  atomic.Bool
 	pauses  atomic.Int64
+	cutOff  atomic.Bool // a switchover may cut off running
 	// running is a statement of the connection 7 that does not end by itself, or nil.
 	running atomic.Pointer[string]
 }
+
+const (
+	// cleanUp stands for a client that stalls between its COMMIT and its clean-up. The source shows no statement.
+	cleanUp = "SET autocommit=1"
+	// unread stands for a write that a stalled source begins only after the next look at its statements.
+	unread = "INSERT -- unread"
+)
 
 func (p *drainedPort) Pause() {
 	p.paused.Store(true)
 	p.pauses.Add(1)
 }
 
-func (p *drainedPort) Resume() { p.paused.Store(false) }
-func (*drainedPort) SealAll()  {}
+func (p *drainedPort) Resume()    { p.paused.Store(false) }
+func (*drainedPort) SealAll() int { return 0 }
 
 func (p *drainedPort) Await(ctx context.Context, limit time.Duration) (left primaryproxy.Unfinished) {
-	for late := time.Now().Add(limit); p.running.Load() != nil; {
+	for late := time.Now().Add(limit); ; {
+		text := p.running.Load()
+		if text == nil {
+			return left
+		}
 		if time.Now().After(late) || !notify.Pause(ctx, pollEvery) {
-			return primaryproxy.Unfinished{Sessions: []uint32{7}}
+			if *text == cleanUp {
+				left.Commits = 1
+			}
+			left.Sessions = []uint32{7}
+			return left
 		}
 	}
-	return left
 }
 
 // ports implements routing.Ports.
@@ -47,7 +62,9 @@ func (m *member) ports() map[string]routing.AskPort {
 			m.w.pauseOf(m.name+to.name, time.Millisecond, 20*time.Millisecond)
 			var cut bool
 			m.w.locked(func() { cut = to != m && (m.cut || to.cut) })
-			if cut {
+			if cut && to.port.running.Load() == nil { // it has no clients
+				return primaryproxy.Unfinished{}, nil
+			} else if cut {
 				return primaryproxy.Unfinished{}, errCut
 			}
 			return to.port.drainer.Answer(ctx, q)
@@ -62,7 +79,13 @@ const oldWrite = " -- old"
 // showRunning answers mysqlctl.Conn.RunningWrites.
 func (w *world) showRunning() (columns []string, rows [][]string, err error) {
 	for _, m := range w.members {
-		if text := m.port.running.Load(); text != nil {
+		switch text := m.port.running.Load(); {
+		case text == nil || *text == cleanUp:
+		case *text == unread:
+			if m.port.paused.Load() {
+				m.port.running.Store(new("INSERT"))
+			}
+		default:
 			age, committing := "1", "0"
 			if strings.HasSuffix(*text, oldWrite) {
 				age = "60"
@@ -91,8 +114,8 @@ func (w *world) checkDrain(before, now *roster.Switch) {
 		w.failed("a switchover fences the source without a drain: %+v", now)
 	}
 	for _, m := range w.members {
-		if text := m.port.running.Load(); text != nil && strings.HasPrefix(*text, "INSERT") {
-			w.failed("a switchover cuts off a write at %s: %+v", m.name, now)
+		if text := m.port.running.Load(); text != nil && (m.cut || *text != "SELECT") && !m.port.cutOff.Load() {
+			w.failed("a switchover cuts off %q at %s: %+v", *text, m.name, now)
 		}
 	}
 }
@@ -117,7 +140,11 @@ func (w *world) drainScenes() (scenes []func(context.Context, *machine)) {
 		{"INSERT", func(_ context.Context, n *member) { n.port.running.Store(nil) }, roster.StepDone},
 		{"INSERT", func(_ context.Context, n *member) { w.elect(n) }, roster.StepFailed},
 		{"INSERT", nil, roster.StepFailed},
-		{"SELECT", nil, roster.StepDone},
+		{"SELECT", nil, roster.StepFailed},
+		{"SELECT", func(context.Context, *member) {}, roster.StepDone},
+		{cleanUp, func(context.Context, *member) {}, roster.StepFailed},
+		{cleanUp, func(_ context.Context, n *member) { n.port.running.Store(nil) }, roster.StepDone},
+		{unread, func(context.Context, *member) {}, roster.StepFailed},
 		{"INSERT", func(ctx context.Context, _ *member) {
 			w.finish(ctx, roster.Switch{Failover: true, Force: true, Seconds: 60})
 		}, roster.StepDone},
@@ -148,7 +175,27 @@ func (w *world) drainScenes() (scenes []func(context.Context, *machine)) {
 			}
 		})
 	}
-	return append(scenes, w.refusedByWrite)
+	return append(scenes, w.refusedByWrite, w.cutsOffCleanUp)
+}
+
+// cutsOffCleanUp: the last switchover of a handover goes on where another one is cancelled.
+func (w *world) cutsOffCleanUp(ctx context.Context, source *machine) {
+	w.awaitOneLeader()
+	n, to := w.follower(), w.machines[0]
+	if to == source {
+		to = w.machines[1]
+	}
+	w.locked(func() { source.quiet = true })
+	defer w.locked(func() { source.quiet = false })
+	w.until("the last commit ends", func() bool { return source.waiting.IsEmpty() })
+	n.port.running.Store(new(cleanUp))
+	defer n.port.running.Store(nil)
+	sw := w.finish(ctx, roster.Switch{To: to.Name, Seconds: 60})
+	w.expect(cancelledInDrain(&sw) && strings.Contains(sw.Error, "clean-up"), "an open clean-up: %+v", sw)
+	n.port.cutOff.Store(true)
+	defer n.port.cutOff.Store(false)
+	sw = w.finish(ctx, roster.Switch{To: to.Name, Seconds: 60, Despite: []string{cutOffCode}})
+	w.expect(sw.Step == roster.StepDone, "despite an open clean-up: %+v", sw)
 }
 
 // refusedByWrite: a write that is already long refuses a switchover before any port pauses. Only a commit that hangs

@@ -20,7 +20,7 @@ import (
 	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/routing"
 	"kingbus/internal/failover/uplink"
-	"kingbus/internal/raftlog/cluster"
+	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/permission"
@@ -59,6 +59,7 @@ type Config struct {
 	Route        *lookup.Route
 	Requests     *meta.Requests
 	Reports      *meta.Reports
+	Journal      *journal.Recorder
 	// Addresses has a report of each running node.
 	Addresses meta.Section[*mysqlctl.Node]
 	// Cluster returns this node's view of its cluster.
@@ -92,6 +93,7 @@ func (p *Port) Open(l net.Listener) {
 	log.Info("forwarding connections of applications to the source", "address", l.Addr().String())
 	f := primaryproxy.New(primaryproxy.Config{
 		Allowed:  p.allows,
+		Cut:      p.noteCut,
 		Log:      log,
 		Login:    p.Uplink.LoginAt,
 		NoTarget: p.noPrimary,
@@ -160,26 +162,6 @@ func (p *Port) Drain() {
 
 // Draining reports whether Drain has begun at an open port.
 func (p *Port) Draining() bool { return p.draining.Load() }
-
-// requestDrain gives any node a routing.DrainRequest.
-const requestDrain = "drain"
-
-// Drainers implements routing.Ports. A node that has been silent for seconds has closed its connections by itself.
-func (p *Port) Drainers() map[string]routing.AskPort {
-	all := map[string]routing.AskPort{}
-	if p.drainer != nil {
-		all[p.Settings.Peers.Name] = p.drainer.Answer
-	}
-	for _, m := range p.Stream.Cluster().Members() {
-		if m.Up && !m.Self {
-			all[m.Name] = func(ctx context.Context, q routing.DrainRequest) (left primaryproxy.Unfinished, err error) {
-				err = meta.AskMember(cluster.Frequent(ctx), p.Stream.Cluster(), m.Name, requestDrain, q, &left)
-				return left, err
-			}
-		}
-	}
-	return all
-}
 
 // prover returns the proofs for the responses of the source at an address.
 func (p *Port) prover(log *slog.Logger, address string) primaryproxy.Prover {

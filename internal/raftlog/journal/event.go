@@ -66,6 +66,7 @@ const (
 	SwitchoverBegun  Kind = "switchover_begun"
 	SwitchoverDone   Kind = "switchover_done"
 	SwitchoverFailed Kind = "switchover_failed"
+	ConnectionsCut   Kind = "connections_cut"
 	SourceLost       Kind = "source_lost"
 	SourceBack       Kind = "source_back"
 	GTIDsImported    Kind = "gtids_imported"
@@ -98,7 +99,7 @@ func Kinds() []Kind {
 		SwitchoverFailed, SourceLost, SourceBack, GTIDsImported, CommitsStalled, CommitsResumed, SemiSyncStarted,
 		SemiSyncStopped, LeaderChanged, SettingChanged, ServerRejoined, ServerRebuilt, NodeAdded, NodePromoted,
 		NodeRemoved, HistoryBegun, TokenCreated, TokenUsed, TokenRevoked, SessionsEnded,
-		RejoinDeclined, RewindBegun, RewindDone, RewindFailed,
+		RejoinDeclined, RewindBegun, RewindDone, RewindFailed, ConnectionsCut,
 	}
 }
 

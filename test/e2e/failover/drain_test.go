@@ -297,7 +297,8 @@ func (x *planned) longRead() {
 	<-result
 }
 
-// faultyNodes: a switchover goes on without a silent node, and the ports forward again after the leader's death.
+// faultyNodes: a switchover goes on without a node that stays silent, and the ports forward again after the leader's
+// death.
 func (x *planned) faultyNodes() {
 	t, leader := x.t, x.c.AwaitLeader()
 	other := x.c.Nodes["n3"] // no server begins its replication with this one
