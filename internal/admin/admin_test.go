@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
@@ -250,6 +251,28 @@ func TestHealth(t *testing.T) {
 		w := get(newServer(t, tc.st, exporter{}), tc.path)
 		if w.Code != tc.code || !strings.Contains(w.Body.String(), tc.want) {
 			t.Errorf("%s: got %d %q, want %d %q", tc.path, w.Code, w.Body, tc.code, tc.want)
+		}
+	}
+}
+
+// TestReadyzKeepsConnections: a load balancer must not end the connections that a node holds.
+func TestReadyzKeepsConnections(t *testing.T) {
+	forwards, holds := primaryproxy.Status{Target: "db1"}, primaryproxy.Status{Target: "db1", Suspended: true}
+	leaderless, one := api.Cluster{Stale: true}, []string{"a reason"}
+	for name, tc := range map[string]struct {
+		st   api.Status
+		want bool
+	}{
+		"an election":      {api.Status{Reasons: one, Cluster: leaderless, Port: &forwards}, true},
+		"a suspension":     {api.Status{Reasons: one, Port: &holds}, true},
+		"after its end":    {api.Status{Reasons: one, Cluster: leaderless, Port: &primaryproxy.Status{}}, false},
+		"no port":          {api.Status{Reasons: one, Cluster: leaderless}, false},
+		"a fault":          {api.Status{Reasons: one, Port: &forwards}, false},
+		"a fault, as well": {api.Status{Reasons: []string{"a", "b"}, Cluster: leaderless, Port: &holds}, false},
+	} {
+		w := get(newServer(t, tc.st, exporter{}), "/readyz")
+		if w.Code != 503 || strings.Contains(w.Body.String(), `"draining": true`) != tc.want {
+			t.Errorf("%s: got %d %s", name, w.Code, w.Body)
 		}
 	}
 }

@@ -291,7 +291,7 @@ func (s *Server) snapshot() api.Status {
 
 func (s *Server) readyz(r *http.Request) (api.Readiness, error) {
 	st := s.snapshot()
-	draining := slices.Contains(st.Reasons, api.ReasonDraining)
+	draining := slices.Contains(st.Reasons, api.ReasonDraining) || st.AwaitsMajority()
 	if callerOf(r.Context()).rights == api.MayNothing {
 		st.Reasons = nil // clients without the token do not see the reasons
 	}

@@ -226,8 +226,16 @@ type Replica struct {
 type Readiness struct {
 	Ready   bool     `json:"ready"`
 	Reasons []string `json:"reasons,omitempty"`
-	// Draining means that the node is being stopped, and still serves the connections that applications have.
+	// Draining means that a load balancer must keep the connections that applications have at this node. The node is
+	// being stopped, or holds them while it waits for a majority.
 	Draining bool `json:"draining,omitempty"`
+}
+
+// AwaitsMajority reports whether a node is not ready only for an election, or while its port is suspended. Its
+// connections may go on after either.
+func (s Status) AwaitsMajority() bool {
+	return len(s.Reasons) == 1 && s.Port != nil && s.Port.Target != "" && !s.Emergency &&
+		(s.Cluster.Stale || s.Port.Suspended)
 }
 
 // ReasonDraining is the reason why a node is not ready while it is being stopped.

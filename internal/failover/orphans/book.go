@@ -12,7 +12,7 @@ import (
 
 const (
 	// lostAfter is the number of seconds without a report after which a node is lost. A node that is only cut off
-	// has closed its connections by then.
+	// has passed no request for seconds by then, and is about to close its connections.
 	lostAfter = 8
 	// closeTime is how long the source gets to notice by itself that a connection was dropped.
 	closeTime = 2 * time.Second

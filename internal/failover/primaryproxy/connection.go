@@ -20,6 +20,7 @@ type connection struct {
 	login          *attempt
 	greeted        *notify.Broadcast // is notified of the greeting; nil afterwards
 	drains         *drains
+	suspended      *suspensions
 	farewell       []byte // the last bytes of the source, if holdFarewell has kept them from the client
 
 	mu       sync.Mutex // guards dialogue and cut, and the change of sealed: see seal.go
@@ -61,6 +62,9 @@ func (c requests) admit(piece []byte) error {
 	if !c.noteRequest(piece) {
 		return errSkip
 	}
+	if err := c.suspended.await(c.lane.gate); err != nil { // a drain knows by now that the client waits
+		return err
+	}
 	c.lane.Request()
 	return nil
 }
@@ -77,6 +81,9 @@ func (c responses) admit(piece []byte) error {
 	}
 	c.sending.Store(true)
 	if err := c.lane.Response(); err != nil {
+		return err
+	}
+	if err := c.suspended.await(c.lane.gate); err != nil {
 		return err
 	}
 	if served := &c.lane.gate.counts.served; !served.Load() && !c.login.watched.Load() {

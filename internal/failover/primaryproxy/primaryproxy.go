@@ -58,7 +58,9 @@ type Forwarder struct {
 	gates  sync.WaitGroup // the goroutines of gate and route
 
 	sessions notify.Broadcast // see SessionsChanged
-	address  atomic.Value     // target, for Address
+	address  atomic.Value     // see Address
+
+	suspended suspensions
 
 	draining context.Context // ends when Drain begins
 	drain    context.CancelFunc
@@ -72,7 +74,7 @@ type Forwarder struct {
 	target  string                   // host:port; "" while there is no source
 	gate    *Gate                    // for target; nil until its first connection
 	route   *route                   // as gate
-	changed notify.Broadcast         // of target, or at the end of a pause
+	changed notify.Broadcast         // of target, or at the end of a pause or a suspension
 	open    map[*connection]struct{} // to target
 	dropped []droppedSession         // the newest of drops sessions
 	drops   int
@@ -100,16 +102,31 @@ func New(cfg Config) *Forwarder {
 	}
 }
 
-// Target sets the server that gets the connections. It closes the connections to the previous one.
+// Target sets the server that gets the connections, and ends a suspension. It closes the connections to another one.
 func (f *Forwarder) Target(address string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if address == f.target {
+	f.retarget(address)
+}
+
+// retarget is Target for a caller that holds mu.
+func (f *Forwarder) retarget(address string) {
+	s := f.suspended.Load()
+	switch {
+	case address != f.target:
+		f.log.Info("connections of applications go to another server",
+			"from", f.target, "to", address, "closed", len(f.open))
+		f.closeAll()
+	case s != nil:
+		f.log.Info("the held connections of applications go on", "connections", len(f.open))
+	default:
 		return
 	}
-	f.log.Info("connections of applications go to another server",
-		"from", f.target, "to", address, "closed", len(f.open))
-	f.closeAll()
+	if s != nil { // after closeAll, so that nothing passes to a former target
+		s.expiry.Stop()
+		f.suspended.Store(nil)
+		close(s.ended)
+	}
 	f.target = address
 	f.address.Store(address)
 	f.changed.Notify()
@@ -225,12 +242,12 @@ func (f *Forwarder) await(ctx context.Context, late time.Time, client bool) (*ro
 	return nil, nil, Draining
 }
 
-// enter returns the route and a Lane to the target. Without a target, it returns a channel that is closed at the
-// next change. Unlike a probe, a client also waits during a pause, and then counts in dialing.
+// enter returns the route and a Lane to the target. Without a usable target, it returns a channel that is closed at
+// the next change. Unlike a probe, a client also waits during a pause, and then counts in dialing.
 func (f *Forwarder) enter(client bool) (*route, *Lane, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.target == "" || client && f.paused.Load() != nil {
+	if f.Address() == "" || client && f.paused.Load() != nil {
 		return nil, nil, f.changed.Wait()
 	}
 	if client {
@@ -265,7 +282,7 @@ func (f *Forwarder) newRoute(target string) *route {
 
 // pass connects a client with the source until one of them closes the connection, or refuses the client.
 func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
-	c := &connection{client: client, greeted: &f.sessions, drains: &f.drains}
+	c := &connection{client: client, greeted: &f.sessions, drains: &f.drains, suspended: &f.suspended}
 	r, why := f.connect(ctx, c)
 	f.arriving.Add(-1)
 	if why != "" {

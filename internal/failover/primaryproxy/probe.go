@@ -27,7 +27,7 @@ type Traffic struct {
 	Doubtful bool
 }
 
-// Address returns the present target, or "". It does not wait.
+// Address returns the present target, or "" if there is none or it is suspended. It does not wait.
 func (f *Forwarder) Address() string {
 	address, _ := f.address.Load().(string)
 	return address
@@ -76,11 +76,11 @@ func (f *Forwarder) Probe(ctx context.Context) Reason {
 	return ""
 }
 
-// Disconnect closes all connections, and keeps the target.
+// Disconnect closes all connections, and keeps the target. It leaves suspended ones, which have a limit of their own.
 func (f *Forwarder) Disconnect() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.open) > 0 {
+	if len(f.open) > 0 && f.suspended.Load() == nil {
 		f.log.Warn("closing connections of applications: nothing arrives from the source", "closed", len(f.open))
 		f.noteCuts(SourceUnreachable)
 		f.closeAll()

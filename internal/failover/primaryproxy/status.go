@@ -12,6 +12,8 @@ type Status struct {
 	// node forwards nothing.
 	Address string `json:"address"`
 	Target  string `json:"target,omitempty"`
+	// Suspended means that the node holds its connections to Target until it has a majority again.
+	Suspended bool `json:"suspended,omitempty"`
 	// Networks is the setting primary-networks. If it is missing, all clients may connect, unless Closed is set.
 	Networks string `json:"networks,omitempty"`
 	// Closed means that the port admits nobody, because it needs primary-networks.
@@ -78,7 +80,7 @@ func (f *Forwarder) Status() Status {
 	c.mu.Unlock()
 	f.mu.Lock()
 	gate := f.gate
-	s.Target, s.Connections = f.target, len(f.open)
+	s.Target, s.Connections, s.Suspended = f.target, len(f.open), f.suspended.Load() != nil
 	f.mu.Unlock()
 	if gate != nil {
 		var longest time.Duration

@@ -31,6 +31,12 @@ func (r *Router) unfencedSource() (string, error) {
 	return r.fleet.Host.Source(), nil
 }
 
+// LastKnown is Primary for a node that may have missed a switch. Nothing may pass to that address.
+func (r *Router) LastKnown() string {
+	address, _ := r.unfencedSource() // the node logs the error
+	return address
+}
+
 // usableEvery is how often WatchPrimary calls Host.Usable. A switch changes the settings, so
 // WatchPrimary notices it at once.
 const usableEvery = 100 * time.Millisecond

@@ -112,10 +112,7 @@ func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
 }
 
 // current reports whether the server is still the source in this node's settings.
-func (p *prover) current() bool {
-	address, _ := p.router.unfencedSource() // the node logs the error
-	return address == p.cfg.Address
-}
+func (p *prover) current() bool { return p.router.LastKnown() == p.cfg.Address }
 
 // waive lets responses pass without a proof. It asks a majority whether the server is still the source,
 // because kingbus itself turns semi-sync off at a replaced one.

@@ -34,7 +34,7 @@ func (a *Admission) Usable() bool {
 
 const (
 	// electionWait limits how long upToDate waits. It does not grow with the election timeout,
-	// because applications keep their connections meanwhile.
+	// because applications reach the source meanwhile.
 	electionWait = 2 * time.Second
 	// majorityEvery is how often upToDate checks that this node is not cut off.
 	majorityEvery = 100 * time.Millisecond

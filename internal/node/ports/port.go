@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"sync/atomic"
+	"time"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
@@ -133,15 +134,22 @@ func (p *Port) Serve(ctx context.Context) error { return p.forwarder.Serve(ctx, 
 
 // FollowSource keeps the target of an open port up to date, until ctx ends.
 func (p *Port) FollowSource(ctx context.Context) error {
-	f, avoided := p.forwarder, p.AvoidsLoopback()
+	f, avoided, emergency := p.forwarder, p.AvoidsLoopback(), false
 	p.Router.WatchPrimary(ctx, func() {
 		avoids := p.AvoidsLoopback()
-		if avoids != avoided && p.Route.Loops(f.Address()) { // the open sessions have the accounts of another host
+		if avoids != avoided && p.Route.Loops(f.Status().Target) { // the sessions have the accounts of another host
 			f.Target("")
 		}
 		avoided = avoids
 		settings := p.Fleet.Store.Now() // before the target, as Follow requires
-		f.Target(p.Primary())
+		began, wasEmergency := time.Now(), emergency
+		emergency = p.Emergency.Open()
+		// An emergency ends without a majority only if it has found another writer, or a wrong key.
+		if target := p.Primary(); target != "" || wasEmergency || !p.Admission.trusted(p.Following.Load()) {
+			f.Target(target)
+		} else {
+			f.Suspend(p.Router.LastKnown(), began) // at a fence, that closes the connections
+		}
 		p.drainer.Follow(settings)
 		p.notePort()
 		if !p.Fleet.Host.Link().Followed {

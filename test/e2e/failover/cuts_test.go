@@ -36,12 +36,18 @@ var (
 // be on all servers exactly once, so at most one server has confirmed commits at a time. All servers and
 // nodes must be equal.
 //
-// The seed determines the cuts and their times, but not which node is the leader.
+// The first cuts are fixed, and make a node hold its connections. The seed determines the other cuts
+// and their times, but not which node is the leader.
 func TestCuts(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
 	seed := cmp.Or(*cutSeed, seed.Of(t))
 	x := newPartitions(t)
+	x.majorityReturns()
+	x.failoverMeanwhile(3, false)
+	if need.More(t, false, true) {
+		x.failoverMeanwhile(5, true)
+	}
 	cuts := cmp.Or(*cutCount, need.More(t, 2, 3))
 	for round := range cuts {
 		x.round(rand.New(rand.NewPCG(seed, uint64(round))), round)

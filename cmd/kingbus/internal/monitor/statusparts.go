@@ -23,7 +23,9 @@ import (
 func printPort(rows codedRows, s primaryproxy.Status) {
 	row, summary, fault := rows(rowDetail), rows(rowSummary), rows(rowFault)
 	state, clients := "forwards nothing now", "all networks"
-	if s.Target != "" {
+	if s.Suspended {
+		state = fmt.Sprintf("holds %d connections until this node has a majority again", s.Connections)
+	} else if s.Target != "" {
 		state = fmt.Sprintf("forwards %d of at most %d connections to %s", s.Connections, s.Limit,
 			cli.Printable(s.Target))
 	}
