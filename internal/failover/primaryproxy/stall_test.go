@@ -75,8 +75,8 @@ func TestStalls(t *testing.T) {
 	}
 }
 
-// TestSemicolons: Knex's "BEGIN;" has the length of COMMIT, but a drain must not prefer the inside of its transactions.
-func TestSemicolons(t *testing.T) {
+// TestKnex: Knex's "BEGIN;" has the length of COMMIT, but a drain must not prefer the inside of its transactions.
+func TestKnex(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	work := []string{"BEGIN;", longInsert, longInsert, longInsert, "COMMIT;"}
 	for range 300 {
