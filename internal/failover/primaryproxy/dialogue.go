@@ -39,6 +39,7 @@ type dialogue struct {
 	assumedAt time.Duration // when the stage assumed was last entered
 	guesses   int           // how often that has happened since the last COMMIT
 	endedAt   time.Duration // when the last COMMIT got its response; 0 before the first one
+	endsAt    time.Duration // when the last request like COMMIT has passed
 	toggled   int           // how often the driver has set autocommit since it last failed to do so after a COMMIT
 	manual    bool          // autocommit is probably off
 	cleanUps  int           // how many more requests may pass as a clean-up
@@ -116,10 +117,11 @@ func (d *dialogue) expects(m moment) bool {
 	return d.toggled >= sureToggles && age < longestStall || !d.doubtful && age < restoreTime
 }
 
-// unsettled reports whether a COMMIT or its clean-up is open, so that a cut could look like its failure.
+// unsettled reports whether a COMMIT or its clean-up is open, so that a cut could look like its failure. A long
+// prepared read can have the length of COMMIT, so the leader judges an old request by the source's process list.
 func (d *dialogue) unsettled(m moment) bool {
 	tidies := !d.waiting() && d.received < longResponse && m.now-d.silent < d.cleanUpTime(m)
-	return d.asked == ends || d.expects(m) || tidies
+	return d.asked == ends && m.now-m.passed-d.endsAt < longestStall || d.expects(m) || tidies
 }
 
 // inDoubt reports whether a cut leaves the client unsure of the result of its work. A bare command changes no data,

@@ -40,6 +40,9 @@ func (c *connection) noteRequest(piece []byte) bool {
 	if c.sealed.Load() {
 		return false
 	}
+	if k == ends {
+		c.dialogue.endsAt = time.Since(c.since)
+	}
 	c.dialogue.request(k)
 	c.login.observe(piece, true)
 	if login {

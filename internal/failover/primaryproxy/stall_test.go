@@ -47,6 +47,7 @@ func (d driver) simulate(t *testing.T, random *rand.Rand, s schedule, limit, sta
 		goesOn := pass(pause, false) && (k.now < began || !k.dueBefore(k.kindOf(request), at()))
 		if goesOn {
 			k.request(k.kindOf(request))
+			k.endsAt = k.now
 			goesOn = pass(tick, true)
 		}
 		if !goesOn {
@@ -72,6 +73,16 @@ func TestStalls(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// TestLongPreparedRead: a statement without parameters can have the length of ROLLBACK, and run for hours.
+func TestLongPreparedRead(t *testing.T) {
+	k := overTLS(emptyCertificate)
+	k.attributes, k.endsAt = true, k.now
+	k.exchange(k.wrap(packet(0x17, 11)), nil)
+	if !k.unsettled(moment{now: k.now}) || k.unsettled(moment{now: k.now + longestStall}) {
+		t.Error("only a recent request may count as an open COMMIT")
 	}
 }
 
