@@ -200,8 +200,8 @@ use_old() {
 
 finish() {
 	play finish
-	runs kingbus.deb 11
+	runs kingbus.deb 12
 	lacks HOLD_DATA_FORMAT cat /mnt/{db1,r1,k3}/etc/kingbus/environment
 }
 
-refuse_downgrade() { refused 'writes data format 11' downgrade -e kingbus_package=old.deb; }
+refuse_downgrade() { refused 'writes data format 12' downgrade -e kingbus_package=old.deb; }

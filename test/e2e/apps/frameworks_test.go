@@ -28,6 +28,8 @@ func TestFrameworks(t *testing.T) {
 			rig.Declare(t)
 			random := seed.Rand(t)
 			s := apptest.NewSite(t, flavour)
+			// Otherwise, the longer stalls of the source end in a failover, which is no planned work.
+			s.Node.Insist("config", "set", fmt.Sprint("failover-delay=", 2**longestStall))
 			payers := s.StartPayers()
 			var failed int
 			var busiest *rig.Node
