@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 )
@@ -39,6 +40,34 @@ func Variables(text string) (all []Variable) {
 		}
 	}
 	return all
+}
+
+var (
+	exportRE = regexp.MustCompile(`^export[ \t]+`)
+	// plainValueRE matches the values that a shell and systemd read alike: one word, or one pair of quotes, in which
+	// the shell expands nothing.
+	plainValueRE = regexp.MustCompile(`(?s)^(?:[^\s'"\\$;&|<>()` + "`" + `]*|'[^']*'|"(?:[^"\\$` + "`" + `]|\\.)*")[ \t]*$`)
+)
+
+// TypedVariables is Variables for a file that a person has written, perhaps for a shell. It accepts a leading
+// `export`. It refuses a line that systemd would skip, or would read differently from a shell. An error quotes no
+// text, which may be a secret.
+func TypedVariables(text string) (all []Variable, _ error) {
+	for _, m := range entryRE.FindAllStringSubmatchIndex(text, -1) {
+		if c := text[m[0]]; c == '#' || c == ';' {
+			continue
+		}
+		line := 1 + strings.Count(text[:m[0]], "\n")
+		if m[2] < 0 || !nameRE.MatchString(exportRE.ReplaceAllString(text[m[2]:m[3]], "")) {
+			return nil, fmt.Errorf("line %d is no assignment: write NAME=VALUE, or begin a comment with #", line)
+		}
+		if !plainValueRE.MatchString(text[m[4]:m[5]]) {
+			return nil, fmt.Errorf("the value in line %d is ambiguous: put it in single quotes, and give a comment "+
+				"its own line", line)
+		}
+		all = append(all, Variable{exportRE.ReplaceAllString(text[m[2]:m[3]], ""), unquote(text[m[4]:m[5]]), m[0], m[1]})
+	}
+	return all, nil
 }
 
 func unquote(text string) string {

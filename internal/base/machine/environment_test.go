@@ -31,6 +31,31 @@ func TestVariables(t *testing.T) {
 	}
 }
 
+func TestTypedVariables(t *testing.T) {
+	for text, want := range map[string]string{
+		"export A=\"a/b+c\"\r\n\n # B=1\n\texport\tC='$ #' \nexport=\nD=a#b=": `A="a/b+c" C="$ #" export="" D="a#b="`,
+		Assignment("A", "$`\"\\\n"): `A="$` + "`" + `\"\\\n"`,
+		"A=1\nB=secret # comment":   "the value in line 2",
+		`A="secret" # comment`:      "the value in line 1",
+		`A="$secret"`:               "the value in line 1",
+		"A=secret;":                 "the value in line 1",
+		"A=\"secret\nB=2":           "the value in line 1",
+		"[default]\nA=secret":       "line 1 is no",
+		"A=1\n\nset B=secret":       "line 3 is no",
+		"aws_key = secret":          "line 1 is no",
+	} {
+		all, err := TypedVariables(text)
+		var got []string
+		for _, v := range all {
+			got = append(got, fmt.Sprintf("%s=%q", v.Name, v.Value))
+		}
+		if err != nil && (!strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "secret")) ||
+			err == nil && strings.Join(got, " ") != want {
+			t.Errorf("%q: %s, %v; want %s", text, got, err, want)
+		}
+	}
+}
+
 // FuzzVariables: any value survives the file, and an assignment can be replaced without changing another one.
 func FuzzVariables(f *testing.F) {
 	for text := range environments {
@@ -39,6 +64,9 @@ func FuzzVariables(f *testing.F) {
 	f.Add("0=\"\nA=\\")
 	f.Fuzz(func(t *testing.T, text string) {
 		all := Variables(text)
+		if typed, err := TypedVariables(text); err == nil && len(typed) < len(all) {
+			t.Errorf("%q: only %+v of %+v", text, typed, all)
+		}
 		if !utf8.ValidString(text) {
 			return
 		}
