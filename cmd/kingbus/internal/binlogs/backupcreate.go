@@ -42,6 +42,7 @@ type backupCreation struct {
 	passwordFile  string
 	unencrypted   bool
 	resume, dry   bool
+	compares      bool // the dry run also demands the privileges of a comparison
 	uploadLimit   uint64
 	// tempDir is standalone.Config.TempDir.
 	tempDir string
@@ -56,8 +57,8 @@ To check the copy, the command starts a temporary, private server on it, the scr
 compares the copy's GTIDs with the archive, and reads all tables. So this machine needs the
 server's programs in the same version, and disk space for one copy.
 
-Name all your servers in --from, so that the same command still works after a failover. It
-copies the first suitable replica, and the source (primary) only if there is none.
+It chooses among the servers of the cluster, which the archive lists, or among those in --from.
+It copies the first suitable replica, and the source (primary) only if there is none.
 "kingbus server prepare --backup-password-file" creates the account with which it logs in.
 The archive has the TLS keys of the managed servers. A server with a different key gets no
 password, and the command goes on with the next one.
@@ -80,7 +81,8 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 		Use:   "create",
 		Short: "Copy a server, check the copy, and store it in the archive",
 		Long:  backupCreateHelp,
-		Example: `  kingbus backup create --from r1,db1 --password-file backup.pw
+		Example: `  kingbus backup create --password-file backup.pw
+  kingbus backup create --from r1,db1 --password-file backup.pw
   kingbus backup create --from-dir /mnt/copy`,
 		Args: cobra.NoArgs,
 	}
@@ -100,12 +102,16 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 		if err := r.setUp(); err != nil {
 			return err
 		}
-		if r.dry {
+		if r.dry && r.cfg.FromDir != "" {
 			return cli.WithCode(cli.ExitFailed, out.Planned(r.preview(cmd.Context())))
 		}
 		settings, err := load()
 		if err != nil {
 			return err
+		}
+		if r.dry {
+			return cli.WithCode(cli.ExitFailed, out.Planned("no server and no archive has refused the backup",
+				r.try(cmd.Context(), settings)))
 		}
 		ctx, stop := untilSignal(cmd.Context())
 		defer stop()
@@ -138,15 +144,18 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 
 func (r *backupCreation) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringSliceVar(&r.from, "from", nil, "`HOST[:PORT]` of the server to copy, or several with commas")
+	flags.StringSliceVar(&r.from, "from", nil, "`HOST[:PORT]` of the server to copy, or several with commas; "+
+		"default: the servers of the cluster")
 	flags.StringVar(&r.cfg.FromDir, "from-dir", "",
 		"`DIR` with a prepared copy or a snapshot, instead of --from. The command changes its files, and removes "+
 			"its binlog, certificates and replication channels")
 	flags.StringArrayVar(&r.options, "variable", nil,
 		"with --from-dir: `NAME=VALUE` from the original's my.cnf that affects the stored data, such as "+
 			"lower_case_table_names=1 or innodb_ft_min_token_size=2")
-	flags.BoolVar(&r.dry, "dry-run", false, "with --from-dir: only check the directory, and show what the command "+
-		"would remove from it")
+	flags.BoolVar(&r.dry, "dry-run", false, "only try the archive, and the account at each server. With "+
+		"--from-dir: only check the directory, and show what the command would remove from it")
+	flags.BoolVar(&r.compares, "and-compare", false, "for `kingbus backup schedule`")
+	flags.Lookup("and-compare").Hidden = true
 	flags.StringVar(&r.login.User, "user", cli.BackupUser, "account at the servers")
 	flags.StringVar(&r.passwordFile, "password-file", "",
 		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
@@ -196,16 +205,16 @@ func storedBackupText(m backups.Manifest) string {
 func (r *backupCreation) setUp() (err error) {
 	cfg := &r.cfg
 	switch {
-	case r.dry && (r.resume || cfg.FromDir == ""):
-		return cli.UsageError("--dry-run is only for --from-dir, without --resume")
+	case r.dry && r.resume:
+		return cli.UsageError("give either --dry-run or --resume")
 	case r.resume: // the failed command may be repeated with this flag
 		cfg.WorkDir = cmp.Or(r.scratch.workDir, scratch.DefaultParent)
 		return nil
 	case cfg.Bandwidth > 0 && cfg.FromDir != "":
 		return cli.UsageError("--copy-bandwidth is only for --from: nothing is copied with --from-dir")
-	case (len(r.from) > 0) == (cfg.FromDir != ""):
+	case len(r.from) > 0 && cfg.FromDir != "":
 		return cli.UsageError("give either --from SERVER or --from-dir DIR")
-	case len(r.from) > 0 && len(r.options) > 0:
+	case cfg.FromDir == "" && len(r.options) > 0:
 		return cli.UsageError("--variable is only for --from-dir: the server shows its own variables")
 	case cfg.History < 0 || cfg.Wait < 0:
 		return cli.UsageError("--history and --wait cannot be negative")
@@ -215,18 +224,22 @@ func (r *backupCreation) setUp() (err error) {
 	if cfg.Options, err = parseVariables(r.options); err != nil {
 		return err
 	}
-	if len(r.from) > 0 {
+	if cfg.FromDir == "" {
 		if r.login.Password, err = cli.ReadSecret(r.p, r.passwordFile); err != nil {
 			return err
 		}
 	}
-	for _, arg := range r.from {
+	return r.addServers(r.from...)
+}
+
+func (r *backupCreation) addServers(args ...string) error {
+	for _, arg := range args {
 		s, err := cli.ParseServer(arg, r.login)
 		if err != nil {
 			return cli.UsageError("--from: %w", err)
 		}
 		s.Name = cmp.Or(s.Name, arg)
-		cfg.From = append(cfg.From, s)
+		r.cfg.From = append(r.cfg.From, s)
 	}
 	return nil
 }
@@ -303,7 +316,7 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 	if r.resume {
 		return backup.Resume(ctx, upload, r.cfg)
 	}
-	guard, err := r.guard(ctx, to)
+	guard, err := r.findServers(ctx, to)
 	if err != nil {
 		return m, err
 	}
@@ -312,14 +325,30 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 	return backup.Create(ctx, upload, r.cfg)
 }
 
-// guard returns what the archive knows about the servers. It warns if the archive is too old for that.
-func (r *backupCreation) guard(ctx context.Context, to *archive.Archive) (guard *trust.Guard, _ error) {
-	if len(r.cfg.From) == 0 {
+// findServers takes the servers from the archive unless --from has named them, and returns what the archive knows
+// about their keys. It warns if the archive is too old for that.
+func (r *backupCreation) findServers(ctx context.Context, to *archive.Archive) (guard *trust.Guard, _ error) {
+	if r.cfg.FromDir != "" {
 		return guard, nil
 	}
-	if state, err := to.State(ctx); err == nil && state.Format < formats.ArchivedServers && r.login.CA == "" {
-		f := check.ArchiveLacksKeys()
-		r.cfg.Warn(f.Text + ": " + f.Next + " [" + f.ID + "]")
+	state, err := to.State(ctx)
+	switch {
+	case len(r.from) > 0:
+		if err == nil && state.Format < formats.ArchivedServers && r.login.CA == "" && !r.dry {
+			f := check.ArchiveLacksKeys()
+			r.cfg.Warn(f.Text + ": " + f.Next + " [" + f.ID + "]")
+		}
+	case err != nil:
+		return nil, fmt.Errorf("read the servers from the archive: %w. --from names them instead", err)
+	case len(state.Servers) == 0:
+		return nil, errors.New("the archive lists no servers, because the cluster has no source, or its upgrade is " +
+			"not finished: name them with --from")
+	default:
+		for _, s := range state.Servers {
+			if err := r.addServers(strings.TrimPrefix(s.Name+"="+s.Address, "=")); err != nil {
+				return nil, err
+			}
+		}
 	}
 	return trust.ArchiveGuard(ctx, to)
 }

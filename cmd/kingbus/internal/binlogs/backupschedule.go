@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/base/machine"
+	"kingbus/internal/base/setupnote"
 	"kingbus/internal/settings/config"
 )
 
@@ -36,6 +38,9 @@ type schedule struct {
 	root      string
 	mysql     *machine.Owner
 	systemctl func(context.Context, ...string) (string, error)
+	// try is tryService, except in tests. untried means that it could not reach the archive or a server.
+	try     func(context.Context) (doubt string, _ error)
+	untried bool
 
 	writes []machine.File
 	result Scheduled
@@ -67,6 +72,9 @@ of the backup's account into /etc/kingbus-backup, writes the settings of the ser
 the service write into an archive directory, and enables the timer. A new timer also compares the
 rows of each replica with the source: once a week, and after each backup the suspect tables.
 
+Before it enables the timer, it tries the archive, and the account and its privileges at each
+server, as the service would. After a refusal, the files are as before.
+
 You can repeat the command. It adds missing files, and warns of those that differ from what you
 gave it. It changes these only if --replace names them, and keeps the former file as FILE~. In
 backup.env, your other lines and options stay.`
@@ -76,13 +84,15 @@ func backupScheduleCommand(p cli.Process) *cobra.Command {
 		Use:   "schedule",
 		Short: "Set up the nightly backup and the weekly comparison on this machine",
 		Long:  backupScheduleHelp,
-		Example: `  kingbus backup schedule --from r1,db1 --password-file backup.pw --now
-  kingbus backup schedule --from r2,db1 --replace from`,
+		Example: `  kingbus backup schedule --password-file backup.pw --now
+  kingbus backup schedule --password-file backup.pw --replace password`,
 		Args: cobra.NoArgs,
 	}
 	s := &schedule{p: p, systemctl: machine.Systemctl}
+	s.try = s.tryService
 	flags := cmd.Flags()
-	flags.StringSliceVar(&s.from, "from", nil, "`HOST[:PORT]` of all servers, with commas")
+	flags.StringSliceVar(&s.from, "from", nil, "`HOST[:PORT]` of all servers, with commas; default for a new timer, "+
+		"or with --replace from: those that the cluster has at each backup")
 	flags.StringVar(&s.passwordFile, "password-file", "", "`FILE` with the password of "+cli.BackupUser+
 		", \"-\" for standard input; default: keep the stored one, or ask")
 	flags.BoolVar(&s.compare, "compare", false, "also compare the rows of each replica with the source once a week; "+
@@ -93,7 +103,7 @@ func backupScheduleCommand(p cli.Process) *cobra.Command {
 	flags.StringVar(&s.environmentFile, "environment-file", "", "`FILE` with variables for the service, such as "+
 		"a bucket's credentials; default: those for a bucket in "+nodeEnvironment)
 	flags.BoolVar(&s.unencrypted, "unencrypted", false, "allow an archive without encryption")
-	flags.BoolVar(&s.noEnable, "no-enable", false, "write the files, but enable no unit")
+	flags.BoolVar(&s.noEnable, "no-enable", false, "write the files, but try nothing, and enable no unit")
 	dry, out, load := cli.DryRunFlag(cmd), cli.JSONFlag(cmd, p), backupArchiveFlags(cmd, p)
 	cli.StrictFlag(cmd, "there are warnings, or if --dry-run finds something to change")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -142,6 +152,9 @@ func (s *schedule) run(ctx context.Context, archive config.Archive, out cli.Prin
 		return out.Result(r, r.describe("would be ", true)+"nothing was changed")
 	}
 	if err := s.apply(ctx); err != nil {
+		return err
+	}
+	if err := s.enable(ctx); err != nil {
 		return fmt.Errorf("%w. The same command continues from here", err)
 	}
 	fmt.Fprint(out.Steps(), r.describe("", false))
@@ -159,8 +172,12 @@ func (s *schedule) run(ctx context.Context, archive config.Archive, out cli.Prin
 		return out.Result(r, "The service has succeeded. `kingbus backup list` shows the backup and its test.")
 	case s.noEnable:
 		return out.Result(r, "The files are in place. Run the command without --no-enable to start the timer.")
+	case s.untried:
+		return out.Result(r, "The timer is enabled, but it is unknown whether it works. Remove the cause of the "+
+			"warning, and run the command again.")
 	}
-	return out.Result(r, "The timer is enabled. To make a backup at once, run the command with --now.")
+	return out.Result(r, "The timer is enabled. To make a backup at once, run the command with --now.\n"+
+		"Next: run `kingbus check --alike` on a node.")
 }
 
 // planUnits finds the units to enable.
@@ -201,17 +218,42 @@ func (s *schedule) planUnits(ctx context.Context) error {
 	return nil
 }
 
-func (s *schedule) apply(ctx context.Context) error {
+// apply writes the files, and tries them. After an error, it puts the former ones back, because a timer may use them.
+func (s *schedule) apply(ctx context.Context) (err error) {
 	if dir := s.root + scheduleDir; os.Mkdir(dir, 0o700) == nil { // an existing one keeps its mode
 		if err := errors.Join(os.Chown(dir, -1, s.mysql.GID), os.Chmod(dir, 0o750)); err != nil {
 			return errors.Join(err, os.Remove(dir))
 		}
 	}
 	for _, f := range s.writes {
+		old, unread := machine.ReadFile(f.Path)
+		defer func() {
+			if err != nil && errors.Is(unread, fs.ErrNotExist) {
+				err = errors.Join(err, machine.Remove(f.Path))
+			} else if err != nil && unread == nil {
+				err = errors.Join(err, old.Write())
+			}
+		}()
 		if err := f.Write(); err != nil {
 			return err
 		}
 	}
+	if s.noEnable {
+		return nil
+	}
+	doubt, err := s.try(ctx)
+	if err != nil {
+		return fmt.Errorf("nothing was changed, because %w", err)
+	}
+	for line := range strings.Lines(doubt) {
+		s.untried = true
+		s.warn("%s", strings.TrimSpace(strings.TrimPrefix(line, "warning: ")))
+		fmt.Fprint(s.p.Warnings(), line)
+	}
+	return nil
+}
+
+func (s *schedule) enable(ctx context.Context) error {
 	// This is done even without a change, because an earlier run may have ended here.
 	_, err := s.systemctl(ctx, "daemon-reload")
 	if err == nil && slices.Contains(s.result.Enabled, compareService) {
@@ -220,7 +262,10 @@ func (s *schedule) apply(ctx context.Context) error {
 	if err == nil && slices.Contains(s.result.Enabled, backupTimer) {
 		_, err = s.systemctl(ctx, "enable", "--now", backupTimer)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return setupnote.Schedule{NoTimer: s.noEnable}.Write(s.root)
 }
 
 // describe returns a line for each file and unit. tense precedes the changes.

@@ -3,6 +3,7 @@ package binlogs
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -16,6 +17,7 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/base/machine"
+	"kingbus/internal/base/setupnote"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
@@ -55,7 +57,7 @@ func (x *scheduling) put(path, text string) string {
 func (x *scheduling) files() map[string]string {
 	all := map[string]string{}
 	_ = filepath.WalkDir(x.root, func(path string, _ fs.DirEntry, _ error) error {
-		if text, err := os.ReadFile(path); err == nil {
+		if text, err := os.ReadFile(path); err == nil && !strings.Contains(path, setupnote.Dir) {
 			all[strings.TrimPrefix(path, x.root)] = string(text)
 		}
 		return nil
@@ -79,6 +81,9 @@ func (x *scheduling) run(s schedule, dry bool) (Scheduled, string, error) {
 	var out bytes.Buffer
 	s.p = cli.Process{Stdin: strings.NewReader(oddPassword + "\n"), Stdout: &out, Stderr: &out}
 	s.root, s.systemctl, s.mysql = x.root, x.systemctl, &machine.Owner{UID: os.Getuid(), GID: os.Getgid()}
+	if s.try == nil {
+		s.try = func(context.Context) (string, error) { return "", nil }
+	}
 	err := s.checkFlags()
 	if err == nil {
 		err = s.run(x.Context(), x.archive, cli.TextTo(&out), dry)
@@ -183,6 +188,44 @@ func TestScheduleExistingSite(t *testing.T) {
 	step(schedule{from: moved, replace: []string{"all"}}, false, "again in line 7")
 }
 
+func deniedTrial(context.Context) (string, error) { return "", errors.New("Access denied") }
+
+// TestScheduleFollowsCluster: the timer names servers only while the operator wants that.
+func TestScheduleFollowsCluster(t *testing.T) {
+	x := newScheduling(t, "file:///srv/archive")
+	const login = "--password-file " + schedulePassword
+	for _, c := range []struct {
+		s    schedule
+		want string
+	}{
+		{schedule{passwordFile: "-"}, login},
+		{schedule{from: []string{"r1"}, replace: []string{"from"}}, "--from r1 " + login},
+		{schedule{replace: []string{"all"}}, "--from r1 " + login},
+		{schedule{replace: []string{"from"}}, login},
+	} {
+		r, out, err := x.run(c.s, false)
+		got := x.files()[scheduleSettings]
+		if err != nil || len(r.Warnings) > 0 || !strings.Contains(got, machine.Assignment("CREATE_OPTIONS", c.want)) {
+			t.Fatalf("want %q, got %v\n%s%s", c.want, err, got, out)
+		}
+	}
+}
+
+// TestScheduleTrial: a refused password does not replace the one that works, and no response is no success.
+func TestScheduleTrial(t *testing.T) {
+	x := newScheduling(t, "file:///srv/archive")
+	silent := func(context.Context) (string, error) { return "warning: r1 is down\n", nil }
+	r, out, err := x.run(schedule{passwordFile: "-", try: silent}, false)
+	if err != nil || !slices.Equal(r.Warnings, []string{"r1 is down"}) || !strings.Contains(out, "it is unknown") {
+		t.Fatalf("%v, %q\n%s", err, r.Warnings, out)
+	}
+	wrong := schedule{passwordFile: x.put("/pw", "wrong"), replace: []string{"password"}, try: deniedTrial}
+	before := x.files()
+	if _, _, err = x.run(wrong, false); err == nil || !maps.Equal(x.files(), before) {
+		t.Errorf("%v, and the files are %q", err, x.files())
+	}
+}
+
 func TestScheduleDirectory(t *testing.T) {
 	x := newScheduling(t, `file:///srv/100%25 "a"`)
 	x.put(`/srv/100% "a"/x`, "")
@@ -195,7 +238,9 @@ func TestScheduleDirectory(t *testing.T) {
 
 func TestScheduleObstacles(t *testing.T) {
 	for want, change := range map[string]func(*scheduling, *schedule){
-		"give --from":           func(_ *scheduling, s *schedule) { s.from = nil },
+		"has no timer yet":      func(_ *scheduling, s *schedule) { s.from, s.replace = nil, []string{"password"} },
+		"line 2 is no":          func(x *scheduling, s *schedule) { s.environmentFile = x.put("/env", "A=1\nB") },
+		"Access denied":         func(_ *scheduling, s *schedule) { s.try = deniedTrial },
 		"without blanks":        func(_ *scheduling, s *schedule) { s.from = []string{"a b=r1"} },
 		"--replace needs":       func(_ *scheduling, s *schedule) { s.replace = []string{"key"} },
 		"no terminal":           func(_ *scheduling, s *schedule) { s.passwordFile = "" },

@@ -27,11 +27,10 @@ import (
 	"kingbus/internal/storage/archive/store"
 )
 
-// The units, the playbook and the sites that were set up by hand all use these paths.
 const (
-	scheduleDir      = "/etc/kingbus-backup"
-	scheduleSettings = scheduleDir + "/backup.env"
-	schedulePassword = scheduleDir + "/backup.pw"
+	scheduleDir      = cli.TimerDir
+	scheduleSettings = cli.TimerSettings
+	schedulePassword = cli.TimerPassword
 	scheduleKey      = scheduleDir + "/archive.key"
 	nodeEnvironment  = "/etc/kingbus/environment"
 )
@@ -43,6 +42,8 @@ var (
 	// plainServer has no character at which systemd would split or unquote a word.
 	plainServer = regexp.MustCompile(`^\w[\w.:=%\[\]-]*$|^\[[\w.:%\]-]*$`)
 	fromOption  = regexp.MustCompile(`(?:^|\s)--from(?:=|\s+)(\S+)`)
+	// optionWord is a word of CREATE_OPTIONS, as systemd splits them.
+	optionWord = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\S)+`)
 	// bucketVariable matches the variables of a node that a backup needs to reach the same bucket.
 	bucketVariable = regexp.MustCompile(`^(AWS_\w+|SSL_CERT_(FILE|DIR)|(?i:https?|no)_(?i:proxy))$`)
 )
@@ -267,8 +268,14 @@ func (s *schedule) update(w wanted, old string) string {
 	if w.part != "from" {
 		return w.value
 	}
-	if m := fromOption.FindStringSubmatchIndex(old); m != nil {
-		return old[:m[2]] + strings.Join(s.from, ",") + old[m[3]:]
+	from := strings.Join(s.from, ",")
+	switch m := fromOption.FindStringSubmatchIndex(old); {
+	case from == "":
+		return strings.TrimSpace(fromOption.ReplaceAllString(old, ""))
+	case m != nil:
+		return old[:m[2]] + from + old[m[3]:]
+	case strings.Contains(old, "--password-file"):
+		return "--from " + from + " " + old
 	}
 	return strings.TrimSpace(w.value + " " + old)
 }
@@ -282,14 +289,18 @@ func (s *schedule) wantedVariables(cfg config.Archive, exists bool) ([]wanted, e
 	if cfg.Recipients != "" {
 		all = append(all, wanted{"KINGBUS_ARCHIVE_RECIPIENT", cfg.Recipients, "archive"})
 	}
-	options := "--from " + strings.Join(s.from, ",") + " --password-file " + schedulePassword
+	options := "--password-file " + schedulePassword
+	if len(s.from) > 0 {
+		options = "--from " + strings.Join(s.from, ",") + " " + options
+	}
 	if s.unencrypted {
 		options += " --unencrypted"
 	}
-	if len(s.from) > 0 {
+	if !exists && len(s.from) == 0 && len(s.replace) > 0 { // a rotation prints that command for each machine
+		return nil, cli.UsageError("this machine has no timer yet. To set one up, leave out --replace")
+	}
+	if !exists || len(s.from) > 0 || slices.Contains(s.replace, "from") {
 		all = append(all, wanted{"CREATE_OPTIONS", options, "from"})
-	} else if !exists {
-		return nil, cli.UsageError("give --from with the host names of all servers")
 	}
 	// An existing file may have its own login for the bucket, with fewer permissions than that of the node.
 	given := s.environmentFile != ""
@@ -301,7 +312,13 @@ func (s *schedule) wantedVariables(cfg config.Archive, exists bool) ([]wanted, e
 	if err != nil && (given || !errors.Is(err, fs.ErrNotExist)) {
 		return nil, cli.WithCode(cli.ExitUsage, err)
 	}
-	for _, v := range machine.Variables(text) {
+	variables := machine.Variables(text)
+	if given {
+		if variables, err = machine.TypedVariables(text); err != nil {
+			return nil, cli.UsageError("--environment-file: %s: %w", s.environmentFile, err)
+		}
+	}
+	for _, v := range variables {
 		if !given && !bucketVariable.MatchString(v.Name) {
 			continue
 		}

@@ -1,0 +1,130 @@
+package binlogs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/admin/enroll"
+	"kingbus/internal/base/machine"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/trust"
+	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
+	"kingbus/internal/node"
+	"kingbus/internal/settings/config"
+	"kingbus/internal/storage/archive/backups"
+)
+
+// trialTime limits the wait for the archive, and for each server.
+const trialTime = 20 * time.Second
+
+// try is `kingbus backup create --dry-run`. A refusal is an error. No response is a warning, because it may pass.
+func (r *backupCreation) try(ctx context.Context, settings config.Archive) error {
+	short, cancel := context.WithTimeout(ctx, trialTime)
+	defer cancel()
+	guard, err := r.tryArchive(short, settings)
+	if err != nil && (short.Err() != nil || errors.As(err, new(*net.OpError))) {
+		fmt.Fprintf(r.p.Warnings(), "warning: the archive does not respond, so no login was tried: %s\n",
+			cli.Printable(err.Error()))
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	d := &dialer.Dialer{Policy: guard.Policy}
+	defer d.Close()
+	var refusals []error
+	for _, s := range r.cfg.From {
+		switch refusal, err := r.tryLogin(ctx, d, s); {
+		case refusal != nil:
+			refusals = append(refusals, refusal)
+		case err != nil:
+			fmt.Fprintf(r.p.Warnings(), "warning: the login was not tried at %s\n", cli.Printable(err.Error()))
+		}
+	}
+	return errors.Join(refusals...)
+}
+
+// tryArchive begins a backup, which reads and writes, and cancels it.
+func (r *backupCreation) tryArchive(ctx context.Context, settings config.Archive) (*trust.Guard, error) {
+	to, _, err := node.OpenArchive(ctx, settings, nil)
+	if err != nil {
+		return nil, err
+	}
+	upload, err := backups.New(to).Begin(ctx, r.unencrypted)
+	if err != nil {
+		return nil, fmt.Errorf("the archive: %w", err)
+	}
+	upload.Cancel(ctx)
+	return r.findServers(ctx, to)
+}
+
+func (r *backupCreation) tryLogin(ctx context.Context, d *dialer.Dialer, s mysqlctl.Server) (refusal, err error) {
+	ctx, cancel := context.WithTimeout(ctx, trialTime)
+	defer cancel()
+	var missing []string
+	err = mysqlctl.Patiently(d).On(ctx, s, func(c mysqlctl.Conn) error {
+		st, err := instance.Need(ctx, c, instance.Settings|instance.Privileges)
+		missing = st.Grants.Missing(st.BackupGrants())
+		if r.compares && s.User == cli.BackupUser {
+			missing = append(missing, st.Grants.Missing(instance.CompareGrants)...)
+		}
+		return err
+	})
+	prepare := "`kingbus server prepare " + s.Address() + " --user DBA --backup-password-file FILE`"
+	switch {
+	case wire.LoginDenied(err):
+		return fmt.Errorf("%w. Give the present password. If the server lacks the account, run %s on a node", err,
+			prepare), nil
+	case wire.Alive(err), errors.Is(err, trust.ErrRefused):
+		return err, nil
+	case err == nil && len(missing) > 0:
+		return fmt.Errorf("%s: %s lacks %s: run %s on a node", s.Name, s.User, strings.Join(missing, ", "), prepare), nil
+	}
+	return nil, err
+}
+
+// tryService runs `kingbus backup create --dry-run` with the user, the settings and the environment of the service,
+// because root has other permissions, and may have another login for a bucket. doubt has its warnings.
+func (s *schedule) tryService(ctx context.Context) (doubt string, _ error) {
+	self, err := os.Executable()
+	settings, unread := os.ReadFile(scheduleSettings)
+	if err = cmp.Or(err, unread); err != nil {
+		return "", err
+	}
+	cmd := exec.CommandContext(ctx, self, "backup", "create", "--dry-run", fmt.Sprint("--and-compare=", s.compare))
+	cmd.Dir, cmd.Env = "/", []string{"PATH=" + os.Getenv("PATH"), "HOME=/nonexistent"}
+	values := map[string]string{}
+	for _, v := range machine.Variables(string(settings)) {
+		values[v.Name], cmd.Env = v.Value, append(cmd.Env, v.Name+"="+v.Value)
+	}
+	for _, word := range optionWord.FindAllString(values["CREATE_OPTIONS"], -1) {
+		cmd.Args = append(cmd.Args, strings.NewReplacer(`"`, "", `'`, "").Replace(word))
+	}
+	groups := slices.Clone(s.mysql.Groups)
+	if info, err := os.Stat(enroll.ArchiveDir(values["KINGBUS_ARCHIVE"])); err == nil { // as in the drop-in
+		owner, _ := info.Sys().(*syscall.Stat_t)
+		groups = append(groups, int(owner.Gid))
+	}
+	as := &syscall.Credential{Uid: uint32(s.mysql.UID), Gid: uint32(s.mysql.GID)}
+	for _, id := range groups {
+		as.Groups = append(as.Groups, uint32(id))
+	}
+	var said strings.Builder
+	cmd.SysProcAttr, cmd.Stderr = &syscall.SysProcAttr{Credential: as}, &said
+	if err := cmd.Run(); err != nil {
+		return "", fmt.Errorf("the service would fail: %s", cmp.Or(strings.TrimSpace(said.String()), err.Error()))
+	}
+	return said.String(), nil
+}
