@@ -191,8 +191,8 @@ func (p *plan) nextForServer() string {
 		return fmt.Sprintf("stop %s, move the files in %s aside, and run %s --before-copy`", p.Unit,
 			p.now.Get("datadir"), again)
 	case p.BeforeCopy:
-		return fmt.Sprintf("run `kingbus restore into %s --to latest --replica --start %s`, and then "+
-			"`kingbus server prepare` on a node", p.now.Get("datadir"), p.Unit)
+		return fmt.Sprintf("on this machine, run `kingbus restore into %s --to latest --replica --start %s`",
+			p.now.Get("datadir"), p.Unit)
 	case p.state == nil:
 		return "start " + p.Unit + ", and repeat this command"
 	case p.out.Pending:

@@ -143,6 +143,12 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	if err := p.check(ctx); err != nil {
 		return Result{}, fmt.Errorf("nothing was changed: %w", err)
 	}
+	if p.canMakeRoom(ctx) {
+		if !cfg.DryRun {
+			return p.runInRoom(ctx)
+		}
+		p.out.Changed, p.out.Actions = true, append([]string{p.roomAction()}, p.out.Actions...)
+	}
 	if !cfg.DryRun {
 		err = p.apply(ctx)
 	}

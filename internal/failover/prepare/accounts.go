@@ -200,6 +200,8 @@ func (p *Plan) missingOf(ctx context.Context, s *server, a account) (name string
 	})
 	switch {
 	case !wire.IsCode(err, wire.ErAccessDenied):
+	case s.renewed[a.Login] != "":
+		name, err = s.renewed[a.Login], nil
 	case p.opts.ResetPasswords && p.mayReset(s, a):
 		name, err = p.resetPassword(ctx, s, a)
 	default:
@@ -236,6 +238,12 @@ func (p *Plan) resetPassword(ctx context.Context, s *server, a account) (string,
 // foreignAccount returns the error for an account with an unknown password. Its cluster may be lost, so that
 // commits wait. A logged DROP USER would then block all logins.
 func (p *Plan) foreignAccount(ctx context.Context, s *server, a account) error {
+	if now := p.opts.Rotated[a.User].Current; now != "" && now != a.Password { // a reset would undo the rotation
+		if accepted, _ := p.accepts(ctx, s, Login{a.User, now}); accepted {
+			return fmt.Errorf("a rotation has changed the password of %s, and %s has another one. Move that file "+
+				"away, and run this command again, which writes the present password there", a.User, a.where)
+		}
+	}
 	names, err := p.namesAt(ctx, s, a.User)
 	if err != nil {
 		return err

@@ -48,7 +48,11 @@ func (p *Plan) Reveal() {
 
 // hide replaces the passwords and their hashes in a statement.
 func (p *Plan) hide(statement string) string {
-	for _, l := range []Login{p.opts.Account, p.opts.Reads, p.opts.Backup} {
+	logins := []Login{p.opts.Account, p.opts.Reads, p.opts.Backup}
+	for user, r := range p.opts.Rotated {
+		logins = append(logins, Login{user, r.Current})
+	}
+	for _, l := range logins {
 		statement = strings.ReplaceAll(statement, " BY "+instance.Literal(l.Password), " BY '<password>'")
 		statement = strings.ReplaceAll(statement, passwordsql.Hash(l.Password), "<hash>")
 	}

@@ -12,7 +12,6 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -158,9 +157,7 @@ func (p *Plan) attaches(s *server) bool {
 	case s.empty || !p.fits(s) || s.Channel["Last_SQL_Error"] != "" || p.whyStays(s) != "":
 		return false
 	case s.Channel == nil: // a copy of the source that no application writes to
-		// A restored MariaDB begins with an empty binlog, so only the cluster knows its older transactions.
-		shares := func(set gtid.Set) bool { return s.Lacks(set).Count() < set.Count() }
-		return s.ReadOnly && (shares(src.Executed) || shares(p.view.Executed))
+		return s.ReadOnly && p.sharesHistory(s)
 	case p.upstream(s) != nil: // the commits of the source may wait for this replica
 		count := src.Variables[src.SemiSyncVariable("wait_for_replica_count")]
 		return !src.SemiSync || (count == "" || count == "1") && refusesAcknowledgements(p.view) == nil

@@ -2,9 +2,11 @@ package prepare
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
+	"kingbus/internal/base/lookup"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/version"
@@ -15,6 +17,18 @@ import (
 // bindAdvice names the files of Debian and Ubuntu, because they override those in conf.d.
 const bindAdvice = "set bind-address = 0.0.0.0 in its configuration, and restart it. Debian and Ubuntu have that " +
 	"line in /etc/mysql/mariadb.conf.d/50-server.cnf or /etc/mysql/mysql.conf.d/mysqld.cnf"
+
+// refusedAdvice is for a server that refuses the connection. Debian gives the machine's own name the address
+// 127.0.1.1, at which a server that listens on one address is not found.
+func refusedAdvice(ctx context.Context, s mysqlctl.Server) string {
+	found, _ := lookup.Addresses(ctx, s.Host) // the connection has just used them
+	if lookup.IsLoopback(s.Host) || len(found) == 0 || !found[0].IsLoopback() {
+		return bindAdvice
+	}
+	return fmt.Sprintf("check its bind-address, because %s is %s on this machine. If it listens on one other "+
+		"address, give %[1]s that address in /etc/hosts, which needs no restart. If it listens only on loopback, %[3]s",
+		s.Host, found[0], bindAdvice)
+}
 
 // packageFiles reads what no variable of a MariaDB shows. A file that the administrator cannot read is NULL.
 // Only the package's own server has the path of mariadb.socket.

@@ -11,6 +11,6 @@
 //   - Only a rotation stores progress. After an interruption at any statement, a new plan has the rest.
 //   - Commits never wait for a replica that is not there: semi-sync begins when kingbus has caught up.
 //   - A replica that worked before a step works after it, also after an error or the end of the context.
-//   - Only a server without tables gets a copy of the source. Only a rotation changes a password.
+//   - Only a server without tables gets a copy of the source. Only a rotation chooses a new password.
 //   - The administrator's password goes only to the servers. Steps and errors show no password.
 package prepare

@@ -34,6 +34,7 @@ type Plan struct {
 	partial bool      // some managed servers are not among servers
 	owes    bool      // a warning names work that is left
 
+	rotatesBackup bool
 	needsAccounts bool // an account lacks more than the privileges for comparisons
 	optional      int  // the number of steps that only grant those privileges
 }
@@ -95,6 +96,9 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 		if s.empty && s != p.source() { // it gets the accounts with the data
 			continue
 		}
+		if err := p.lookAtRotated(ctx, s); err != nil {
+			return nil, err
+		}
 		if err := p.lookAtAccounts(ctx, s); err != nil {
 			return nil, err
 		}
@@ -135,6 +139,7 @@ func (p *Plan) plan() {
 	p.planPair()
 	for _, s := range p.servers {
 		p.planAppliers(s)
+		p.planRotated(s)
 	}
 	p.planAccounts()
 	p.warnOfLogins()
@@ -188,6 +193,16 @@ func (p *Plan) owe(format string, args ...any) {
 
 // LeavesWork reports whether the operator has more to do after the steps.
 func (p *Plan) LeavesWork() bool { return p.owes || len(p.Left) > 0 }
+
+// NewHosts returns the hosts of the replicas that the cluster did not manage before.
+func (p *Plan) NewHosts() (hosts []string) {
+	for _, s := range p.replicas() {
+		if !s.managed && p.controls(s) {
+			hosts = append(hosts, s.Host)
+		}
+	}
+	return hosts
+}
 
 // OnlyOptional reports whether the servers are prepared even without the steps.
 func (p *Plan) OnlyOptional() bool { return len(p.Steps) == p.optional }

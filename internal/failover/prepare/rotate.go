@@ -43,6 +43,8 @@ type RotateOptions struct {
 	// Files has the files on this machine that get a new password, by user. Save writes one.
 	Files map[string]string
 	Save  func(file, password string) error
+	// Timer is the password file of this machine's backup timer, or "".
+	Timer string
 }
 
 // rotation is the plan for one account.
@@ -173,10 +175,8 @@ func (r *rotation) check(ctx context.Context, all password.Passwords) error {
 	case user == r.Backup && r.Files[user] == "" && r.Password == "":
 		return fmt.Errorf("give --backup-password-file, which gets the new password of %s, or choose that "+
 			"password with --new-password-file", user)
-	case user == r.Backup && r.Files[user] == "":
-		r.warn("give the new password of %s to each machine or job that creates backups", user)
 	case user == r.Backup:
-		r.warn("copy %s to each other machine that creates backups", r.Files[user])
+		r.warn("give the new password of %s to each other machine or job that creates backups", user)
 	case !slices.Contains(all.Users, user):
 		return fmt.Errorf("%.80q is no account of kingbus. The nodes use %s", user, strings.Join(all.Users, ", "))
 	case user == all.Link && all.OwnLink:
@@ -282,12 +282,21 @@ func (r *rotation) replicated(ctx context.Context, c mysqlctl.Conn, s *server) e
 
 func (r *rotation) planUse() {
 	r.planStage(password.Use, "use the new password of "+r.login.User)
-	if file := r.Files[r.login.User]; file != "" {
-		r.add(Step{What: "write it into " + file, run: func(context.Context, Operator) error {
-			return r.Save(file, r.login.Password)
-		}})
+	files := []string{r.Files[r.login.User]}
+	if r.login.User == r.Backup {
+		r.rotatesBackup, files = true, append(files, r.Timer)
+	}
+	for _, file := range slices.Compact(files) {
+		if file != "" {
+			r.add(Step{What: "write it into " + file, run: func(context.Context, Operator) error {
+				return r.Save(file, r.login.Password)
+			}})
+		}
 	}
 }
+
+// RotatesBackup reports whether a rotation changes the account for backups.
+func (p *Plan) RotatesBackup() bool { return p.rotatesBackup }
 
 func (r *rotation) planDiscarding() {
 	for _, s := range r.servers {

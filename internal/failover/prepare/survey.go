@@ -18,6 +18,7 @@ import (
 	"kingbus/internal/mysql/passwordsql"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/replication/semisync"
+	"kingbus/internal/settings/password"
 )
 
 // Login is an account and its password.
@@ -38,6 +39,8 @@ type Options struct {
 	Reads Login
 	// Backup is the account that copies a server for a backup. Its user may be "".
 	Backup Login
+	// Rotated has the passwords that the cluster has stored in rotations, by user.
+	Rotated map[string]password.Rotated
 	// Plaintext means that the nodes do not use TLS towards the source.
 	Plaintext bool
 	// LinkUser is the account of the link in the settings of the nodes, or "". View.User overrides it.
@@ -147,6 +150,10 @@ type server struct {
 	// which the server would log.
 	accounts []string
 	unlogged bool
+	// renewals are the statements that give it the passwords of a rotation. renewed has these logins, each with the
+	// quoted name of its account.
+	renewals []string
+	renewed  map[Login]string
 	// passwords says how it takes passwords.
 	passwords passwordsql.Server
 	// assigned are the variables that were set with SQL. unloaded are plugins that only mysql.plugin has.
@@ -251,7 +258,7 @@ func (p *Plan) look(ctx context.Context, target mysqlctl.Server) (*server, error
 		return p.lookCloser(ctx, c, s)
 	})
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		err = fmt.Errorf("%w. If the server runs, %s", err, bindAdvice)
+		err = fmt.Errorf("%w. If the server runs, %s", err, refusedAdvice(ctx, target))
 	}
 	if wire.LoginDenied(err) || wire.IsCode(err, wire.ErHostNotPrivileged) {
 		err = fmt.Errorf("%w. The administrator must be able to log in from this machine: see docs/prepare.md", err)
@@ -346,6 +353,16 @@ func isEmpty(ctx context.Context, c mysqlctl.Conn) (empty, hasData bool, err err
 	channel, others, err := c.Channels(ctx)
 	hasData = row["used"] != "0"
 	return !hasData && row["dumps"] == "0" && channel == nil && len(others) == 0, hasData, err
+}
+
+// IsUnused reports whether a server is known to have no data of users, and no part in replication.
+func IsUnused(ctx context.Context, c mysqlctl.Conn) bool {
+	st, err := instance.Need(ctx, c, instance.Privileges)
+	if err != nil || len(st.Grants.Missing("SELECT, EVENT, PROCESS"))+len(st.Grants.Revoked("SELECT", "EVENT")) > 0 {
+		return false
+	}
+	empty, _, err := isEmpty(ctx, c)
+	return empty && err == nil
 }
 
 // isBareCopy reports whether a MariaDB is a restored backup of a source that has no data yet. No CLONE can fill it.

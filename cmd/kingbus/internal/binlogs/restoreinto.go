@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"sync"
 	"text/tabwriter"
@@ -301,7 +302,9 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 			"`kingbus server install --options %s --restart` before applications connect\n", input.Shell(o.Options))
 	}
 	if b.into.Replica { // replication ends its XA transactions, and a switchover enables its events
-		fmt.Fprintln(out, "next: run `kingbus server prepare HOST --user NAME` on a node, when the server runs")
+		host, _ := os.Hostname()
+		fmt.Fprintf(out, "next: when the server runs, run `kingbus server prepare %s --user DBA` on the source's "+
+			"machine, or on another node. DBA is your administrator\n", cli.Printable(input.Shell(cmp.Or(host, "HOST"))))
 		return
 	}
 	if len(o.Events) > 0 {

@@ -281,7 +281,7 @@ func (r *preparation) run(ctx context.Context) (err error) {
 		writeWarnings(r.p.Stderr, r.plan)
 	}
 	r.p.DoubtIf(r.plan.LeavesWork(), cli.WorkLeft)
-	return r.out.Result(r.plan, preparedText(r.plan))
+	return r.out.Result(r.plan, preparedText(r.plan)+afterPrepare(ctx, r.plan))
 }
 
 // apply runs the steps if the operator agrees.

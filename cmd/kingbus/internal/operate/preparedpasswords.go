@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,8 @@ import (
 	"kingbus/internal/settings/password"
 )
 
-// addBackupAccount lets `server prepare` create cli.BackupUser, unless file is "". It generates a missing file.
+// addBackupAccount lets `server prepare` create cli.BackupUser, unless file is "". A missing file gets the
+// password of the last rotation, or else a new one.
 func (r *preparation) addBackupAccount(file string) error {
 	switch file {
 	case "":
@@ -25,7 +27,7 @@ func (r *preparation) addBackupAccount(file string) error {
 	_, err := os.Stat(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = cli.WriteNew(file, func(w io.Writer) error {
-			_, err := fmt.Fprintln(w, prepare.NewPassword(""))
+			_, err := fmt.Fprintln(w, cmp.Or(r.opts.Rotated[cli.BackupUser].Current, prepare.NewPassword("")))
 			return err
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -13,7 +14,10 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
+	"kingbus/internal/base/input"
 	"kingbus/internal/base/keys"
+	"kingbus/internal/base/lookup"
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/prepare"
 )
 
@@ -26,7 +30,10 @@ It changes the source, the managed servers, the server for forwarded reads, and 
 
 Each server accepts both passwords until the nodes use the new one, so a failover works at
 any moment. The statements are not in the binlog, so no step waits for a replica. After an
-error or an interruption, run the command again, on any node.`,
+error or an interruption, run the command again, on any node.
+
+If the account for backups changes, the backup timer of this machine gets the new password. The
+command prints the line that gives it to the timers of the other machines.`,
 		Example: `  kingbus server rotate-password --user dba
   kingbus server rotate-password --user dba --account kingbus_admin --new-password-file new.pw --dry-run`,
 	}
@@ -64,10 +71,38 @@ error or an interruption, run the command again, on any node.`,
 			}
 			o.Files[o.Backup] = *backup
 		}
-		o.Members = m
+		o.Members, o.Timer = m, localTimer()
 		plan, err := prepare.NewRotation(ctx, o)
-		return plan, rotatedText(o), err
+		if err != nil || !plan.RotatesBackup() {
+			return plan, rotatedText(o), err
+		}
+		return plan, rotatedText(o) + otherTimers(ctx, o, managed, cmp.Or(*backup, o.Timer, *file)), nil
 	})
+}
+
+// otherTimers returns the commands that give the password in a file to the timers that the rotation cannot reach.
+func otherTimers(ctx context.Context, o prepare.RotateOptions, managed []mysqlctl.Server, file string) string {
+	var hosts []string
+	for _, s := range managed {
+		if !lookup.IsOwn(ctx, s.Host) && !slices.Contains(hosts, s.Host) {
+			hosts = append(hosts, s.Host)
+		}
+	}
+	if hosts == nil {
+		hosts = []string{"MACHINE"}
+	}
+	if file == "-" {
+		file = "FILE"
+	}
+	text := "\nThe backup timers of other machines need the new password. Run this for each machine that has one:"
+	if o.Timer != "" {
+		text = "\nThe backup timer of this machine has the new password." + text
+	}
+	for _, host := range hosts {
+		text += "\n  ssh " + cli.Printable(input.Shell(host)+
+			" kingbus backup schedule --password-file - --replace password < "+input.Shell(file))
+	}
+	return text
 }
 
 // checkReplaceable returns an error if savePassword would fail, or would replace something other than a file.
@@ -101,6 +136,7 @@ func (r *preparation) useRotated(ctx context.Context, c *cli.Client, ownFile boo
 	if api.HasCode(err, api.CodeNotFound) || err != nil && r.dry { // an older node, or the token that only reads
 		return nil
 	}
+	r.opts.Rotated = all.Rotated
 	r.opts.Reads.Password = cmp.Or(all.Rotated[r.opts.Reads.User].Current, r.opts.Reads.Password)
 	own := &r.opts.Account
 	if now := all.Rotated[own.User].Current; now != "" && now != own.Password && (!ownFile || r.newPassword) {

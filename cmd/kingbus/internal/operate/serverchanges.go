@@ -45,10 +45,14 @@ func describeServer(ctx context.Context, c *cli.Client, name string) (managedSer
 // writeChanges writes the result of a command, and below it the changes on the server. unknown is
 // the error of describeServer.
 func writeChanges(out cli.Printer, result string, changes []string, unknown error) error {
+	return out.Done(result, orUnknown(changes, unknown)...)
+}
+
+func orUnknown(changes []string, unknown error) []string {
 	if unknown != nil {
-		changes = []string{"the changes on the server are unknown: " + unknown.Error()}
+		return []string{"the changes on the server are unknown: " + unknown.Error()}
 	}
-	return out.Done(result, changes...)
+	return changes
 }
 
 // added returns what the leader changes on a server from now on.

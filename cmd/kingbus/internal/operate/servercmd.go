@@ -218,7 +218,8 @@ func serverRemoveCommand(p cli.Process) *cobra.Command {
 		if err := api.OpRemoveServer.Call(ctx, c.Client, args[0]); err != nil {
 			return err
 		}
-		return writeChanges(out, args[0]+" is no longer managed", server.removed(), unknown)
+		changes := append(orUnknown(server.removed(), unknown), afterRemove(ctx, c, args[0], server.Listed)...)
+		return out.Done(args[0]+" is no longer managed", changes...)
 	})
 }
 

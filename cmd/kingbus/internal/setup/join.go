@@ -109,6 +109,10 @@ func (j *joiner) run(ctx context.Context, address string) error {
 			)
 		}
 	}
+	host, _, _ = net.SplitHostPort(cfg.Peers.Advertise) // Load has checked it
+	if purpose, command := operate.AfterJoin(ctx, own, host); command != "" {
+		next = append(next, nextStep{purpose, command})
+	}
 	return j.finish(cfg, true, "The node "+cfg.Peers.Name+" runs, and has joined the cluster.", next)
 }
 
