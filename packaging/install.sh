@@ -58,8 +58,7 @@ install)
 	# a terminal.
 	copy "$share/kingbus" packaging/kingbus.yaml
 	# For the machines of MySQL. The operator installs them there.
-	copy "$share/kingbus/mysql" packaging/mysql/kingbus-stop.conf packaging/mysql/kingbus-handover.conf
-	install -m 755 packaging/mysql/kingbus-mysql-stop "$share/kingbus/mysql"
+	copy "$share/kingbus/mysql" packaging/mysql/kingbus-handover.conf
 	copy "$share/doc/kingbus" README.md CHANGELOG.md SECURITY.md LICENSE*
 	copy "$share/doc/kingbus" monitoring/alerts.yml monitoring/alertmanager.yml monitoring/dashboard.json
 	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg docs/*.png

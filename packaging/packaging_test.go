@@ -81,8 +81,6 @@ func TestInstall(t *testing.T) {
 		"share/kingbus/kingbus.yaml":                   0o644,
 		"lib/systemd/system/kingbus-handover@.service": 0o644,
 		"share/kingbus/mysql/kingbus-handover.conf":    0o644,
-		"share/kingbus/mysql/kingbus-stop.conf":        0o644,
-		"share/kingbus/mysql/kingbus-mysql-stop":       0o755,
 		"share/doc/kingbus/alertmanager.yml":           0o644,
 		"share/doc/kingbus/docs/cluster.md":            0o644,
 		"share/doc/kingbus/docs/limits/failover.md":    0o644,

@@ -204,32 +204,40 @@ interrupt_commit() {
 	for name in k1 k2 k3; do on $name systemctl start kingbus; done
 }
 
-# mysql_stop follows docs/restart.md.
+# mysql_stop follows docs/restart.md. db1 and r1 have no node.
 mysql_stop() {
-	local name shipped=/mnt/k1/usr/share/kingbus/mysql
-	await sql db1 "CREATE USER kingbus_stop@localhost IDENTIFIED BY 'stop-secret', app IDENTIFIED BY 'app-secret';
-		GRANT PROCESS, CONNECTION_ADMIN, SYSTEM_USER, SYSTEM_VARIABLES_ADMIN ON *.* TO kingbus_stop@localhost;
-		GRANT INSERT ON shop.* TO app"
+	local name handover=kingbus-handover@$mysql_unit
+	await sql db1 "CREATE USER app IDENTIFIED BY 'app-secret'; GRANT INSERT ON shop.* TO app"
+	install_package db1 new
 	for name in db1 r1; do
-		printf '[client]\nuser = kingbus_stop\npassword = stop-secret\nsocket = /run/mysqld/mysqld.sock\n' |
-			put $name /etc/kingbus-mysql-stop.cnf 600
-		put $name /usr/local/sbin/kingbus-mysql-stop 755 <$shipped/kingbus-mysql-stop
-		put $name "/etc/systemd/system/$mysql_unit.service.d/kingbus-stop.conf" <$shipped/kingbus-stop.conf
+		on $name install -D -m 644 -t "/etc/systemd/system/$mysql_unit.service.d" /usr/share/kingbus/mysql/kingbus-handover.conf
 		on $name systemctl daemon-reload
+		on $name systemctl start "$handover"
 	done
-	prints '' on db1 systemd-analyze verify "$mysql_unit.service"
+	prints '' on db1 systemd-analyze verify "$mysql_unit.service" "$handover.service"
 	interrupt_commit on db1 systemctl stop "$mysql_unit"
 	interrupt_commit power_off db1
-	prints '*SIGTERM*Shutdown complete*the login works*SIGTERM*Shutdown complete*the login works*' journal db1 "$mysql_unit"
-
-	sql r1 RESTART # as after CLONE
-	await prints '*the login works*' journal r1 "$mysql_unit"
-	await prints active property r1 "$mysql_unit" ActiveState
-	sed -i s/stop-secret/wrong/ /mnt/r1/etc/kingbus-mysql-stop.cnf
+	prints '*were ended*were ended*' journal db1 "$handover"
+	lacks killed journal db1 "$handover"
 	on r1 systemctl restart "$mysql_unit"
-	prints '*NOT PROTECTED*Shutdown complete*NOT PROTECTED*' journal r1 "$mysql_unit"
-	sql r1 SHUTDOWN
-	await prints inactive property r1 "$mysql_unit" ActiveState
+	prints '*can stop without a switchover*' journal r1 "$handover"
+
+	# A site may have kept the second drop-in of 0.9.0.
+	await sql db1 "CREATE USER kingbus_stop@localhost IDENTIFIED BY 'stop-secret';
+		GRANT PROCESS, CONNECTION_ADMIN, SYSTEM_USER, SYSTEM_VARIABLES_ADMIN ON *.* TO kingbus_stop@localhost"
+	printf '[client]\nuser = kingbus_stop\npassword = stop-secret\nsocket = /run/mysqld/mysqld.sock\n' |
+		put db1 /etc/kingbus-mysql-stop.cnf 600
+	git show 37f49e19:packaging/mysql/kingbus-mysql-stop | put db1 /usr/local/sbin/kingbus-mysql-stop 755
+	git show 37f49e19:packaging/mysql/kingbus-stop.conf | put db1 "/etc/systemd/system/$mysql_unit.service.d/kingbus-stop.conf"
+	on db1 systemctl daemon-reload
+	interrupt_commit on db1 systemctl stop "$mysql_unit"
+	prints '*SIGTERM*Shutdown complete*' journal db1 "$mysql_unit"
+
+	# A server that hangs is killed, and systemd does not start it again.
+	on r1 systemctl kill --signal STOP "$mysql_unit"
+	on r1 systemctl stop "$mysql_unit"
+	prints '*was killed*' journal r1 "$handover"
+	prints 0 property r1 "$mysql_unit" MainPID
 }
 
 no_forbidden_call() {

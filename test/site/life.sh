@@ -2,8 +2,8 @@
 #
 #	test/site/site.sh in SITE source test/site/life.sh all|interrupted|replica|way-back|STEP…
 
-steps=(set_up_with_mistakes run_again refuse_difference patch_machines reinstall_package reboot_source stop_all lose_source replace_machine
-	run_again lose_all run_again)
+steps=(set_up_with_mistakes run_again refuse_difference patch_machines reinstall_package reboot_source stop_all
+	stop_without_node lose_source replace_machine run_again lose_all run_again)
 
 . "$repository/test/site/ledger.sh"
 . "$repository/test/site/past.sh"
@@ -170,6 +170,16 @@ stop_all() {
 	shut_down db1 r1 k3
 	echo "all are off after $((SECONDS - began)) s, and start again"
 	power_on db1 r1 k3
+	await_protection
+}
+
+# The handover needs the password of root, which only db1 has had so far.
+stop_without_node() {
+	local old
+	old=$(source_host)
+	[ "$old" = db1 ] || [ ! -e /mnt/db1/root/.my.cnf ] || put "$old" /root/.my.cnf 600 </mnt/db1/root/.my.cnf
+	run "$old" "systemctl stop kingbus; systemctl restart $server; systemctl start kingbus"
+	prints '*were ended*' journal "$old" "kingbus-handover@$server" --lines 10
 	await_protection
 }
 

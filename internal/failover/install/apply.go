@@ -149,6 +149,15 @@ func (p *plan) installHandover(ctx context.Context) error {
 // which channels were running.
 func (p *plan) restartServer(ctx context.Context) error {
 	unit, whole := p.Unit, context.WithoutCancel(ctx)
+	if p.state.SemiSync && systemctl("is-active", p.handoverUnit())(whole) != nil {
+		stop, err := BeforeStop(whole, unit, p.connect)
+		if err != nil {
+			return fmt.Errorf("%s was not restarted, because commits could wait at its shutdown: %w", unit, err)
+		}
+		if stop.Killed != nil {
+			p.Say("the server was killed, so that it confirms no waiting commit: " + stop.Killed.Error())
+		}
+	}
 	failed := systemctl("restart", unit)(whole)
 	if failed != nil {
 		failed = fmt.Errorf("%w; `journalctl -u %s` and the server's error log say why", failed, unit)

@@ -375,6 +375,10 @@ func (p *plan) planHandover() {
 		}
 		p.add(&p.handover, machine.File{Path: p.handoverPath(), Text: text, Mode: 0o644}, text)
 	}
+	if p.stopLogin != nil {
+		p.warn("while the node is down, a stop can confirm waiting commits to direct clients, because the handover "+
+			"cannot log in: %v", p.stopLogin)
+	}
 	p.startsHandover = p.state != nil && !p.handsOver
 }
 

@@ -174,6 +174,7 @@ var cases = []struct {
 		"zz-kingbus.cnf: max_relay|!sync_binlog|kingbus-handover.conf|memory-limit: 1|SET GLOBAL|" +
 			"server none, node needed",
 	},
+	{"no login at a stop", true, nil, []change{func(f *facts) { f.stopLogin = errors.New("x") }}, "cannot log in: x"},
 	{"empty limit", true, nil, []change{nodeHas("memory-limit: ''\n")}, "!memory-limit: 1|node none|set it there"},
 	{"indented settings", true, nil, []change{nodeHas("  join: true\n")}, "!memory-limit: 1|node none|set it there"},
 	{"settings without a last line break", true, nil, []change{nodeHas("join: true")}, "memory-limit: 1"},

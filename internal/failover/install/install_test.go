@@ -76,7 +76,16 @@ func TestRun(t *testing.T) {
 			}
 			restarting := cfg
 			restarting.RestartServer = true
+			if flavour.MariaDB() { // without a handover, a commit that begins in the shutdown would wait forever
+				if err := server.Exec(t.Context(), "SET GLOBAL rpl_semi_sync_master_enabled = ON"); err != nil {
+					t.Fatal(err)
+				}
+			}
 			fails(restarting, "runs again with its earlier option files")
+			closed, err := server.QueryValue(t.Context(), "SELECT @@GLOBAL.read_only")
+			if err != nil || (closed == "1") != flavour.MariaDB() {
+				t.Errorf("read_only was %s at the restart, %v", closed, err)
+			}
 
 			for _, changes := range []bool{true, false} {
 				r, err := Run(t.Context(), cfg)

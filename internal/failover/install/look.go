@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/prepare"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/optionfile"
 	"kingbus/internal/mysql/portable"
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/mysql/wire"
@@ -42,6 +43,8 @@ type facts struct {
 	// socketUnit means that connections start the server. handsOver means that the unit of the handover is active.
 	socketUnit, handsOver bool
 	standing              standing
+	// stopLogin is why the handover could not log in without a node, or nil.
+	stopLogin error
 	// checked is Config.Options, and certificate is the one for a MariaDB that has none.
 	checked     portable.Checked
 	certificate certificate
@@ -150,6 +153,12 @@ func (f *facts) lookAtServer(ctx context.Context) error {
 			return err
 		}
 		f.state, replica.Conn = &state, mysqlctl.Over(c)
+		if !f.NoHandover {
+			var other *wire.Client
+			if other, f.stopLogin = f.now.ConnectAtStop(ctx, optionfile.Places{Root: f.Places.Root}); other != nil {
+				_ = other.Quit() // it has only logged in
+			}
+		}
 	} else {
 		entries, err := os.ReadDir(f.now.Get("datadir"))
 		f.noData = errors.Is(err, fs.ErrNotExist) ||

@@ -22,8 +22,12 @@ import (
 //
 // A client that has not logged in yet has no commit that waits. If its connection is killed, MySQL may
 // send the rest of the TLS handshake to the next client that connects.
-const applications = "command NOT IN ('Daemon', 'Binlog Dump', 'Binlog Dump GTID') " +
-	"AND user NOT IN ('system user', 'event_scheduler', 'unauthenticated user', SUBSTRING_INDEX(USER(), '@', 1))"
+const (
+	applications = clientsExcept + "SUBSTRING_INDEX(USER(), '@', 1))"
+	// clientsExcept is that condition without the account of kingbus, and without the last parenthesis.
+	clientsExcept = "command NOT IN ('Daemon', 'Binlog Dump', 'Binlog Dump GTID') " +
+		"AND user NOT IN ('system user', 'event_scheduler', 'unauthenticated user', "
+)
 
 // ErrSpared is returned if the managing account may not end the connection of a client.
 var ErrSpared = errors.New("the managing account may not end the connections of these clients")
@@ -33,11 +37,14 @@ var ErrSpared = errors.New("the managing account may not end the connections of 
 // a connection, because only an account with SYSTEM_USER may, disconnect returns ErrSpared and the
 // names of these clients.
 func (c Conn) disconnect(ctx context.Context, gone map[string]bool) error {
-	order := ""
-	if c.MariaDB() {
-		order = mariaKillOrder
+	which := applications
+	if c.administrator { // its other sessions can commit, too. The nodes keep theirs, so that they see a shutdown
+		which = clientsExcept + instance.Literal(UsualUser) + ") AND id <> CONNECTION_ID()"
 	}
-	return c.disconnectFrom(ctx, instance.Processes(c)+" WHERE "+applications+order, gone)
+	if c.MariaDB() {
+		which += mariaKillOrder
+	}
+	return c.disconnectFrom(ctx, instance.Processes(c)+" WHERE "+which, gone)
 }
 
 // disconnectFrom is disconnect for the connections in from, which is a process list with a WHERE clause.

@@ -130,6 +130,8 @@ type Conn struct {
 	// errantFrom and bookmark are the arguments of ErrantFrom.
 	errantFrom binlog.Position
 	bookmark   *Bookmark
+	// administrator means that the account is not that of kingbus.
+	administrator bool
 	// again opens another connection to the same server.
 	again func(ctx context.Context) (Client, error)
 }
@@ -188,16 +190,7 @@ func (n Network) dial(
 		}
 	}
 	if err == nil {
-		settings := []string{session}
-		if c.Greeting().IsMariaDB() {
-			settings = mariaSession
-		}
-		for _, sql := range settings {
-			if _, err = c.Exec(ctx, sql); err != nil {
-				_ = c.Close()
-				break
-			}
-		}
+		err = setSession(ctx, c)
 	}
 	if source.IsFull(err) {
 		err = fmt.Errorf("%w; %s", err, source.FullAdvice)
@@ -208,6 +201,21 @@ func (n Network) dial(
 		return nil, fmt.Errorf(neterr.Server, s.Name, s.Address(), err)
 	}
 	return binlogClient{c, &login{d, target, cfg}}, nil
+}
+
+// setSession prepares a new connection for the statements of this package, or closes it.
+func setSession(ctx context.Context, c *wire.Client) error {
+	settings := []string{session}
+	if c.Greeting().IsMariaDB() {
+		settings = mariaSession
+	}
+	for _, sql := range settings {
+		if _, err := c.Exec(ctx, sql); err != nil {
+			_ = c.Close()
+			return err
+		}
+	}
+	return nil
 }
 
 // otherHello is the error of crypto/tls for the answer to another client. It has no type.

@@ -106,5 +106,8 @@ func (c Conn) closeServer() string {
 	if c.MariaDB() {
 		return closeMaria
 	}
+	if c.administrator { // kingbus may not manage the server, and would then not open it after its start
+		return "SET GLOBAL super_read_only = ON"
+	}
 	return closeServer
 }

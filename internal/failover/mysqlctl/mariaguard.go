@@ -161,7 +161,7 @@ func (c Conn) mariaShut(ctx context.Context) error {
 		locked <- locker.ExecAll(ctx, fmt.Sprintf("SET SESSION lock_wait_timeout = %d", int(lockTime.Seconds())),
 			"FLUSH TABLES WITH READ LOCK", closeMaria)
 	}()
-	gone, spare := map[string]bool{"0": true}, c.WasStuck
+	gone, spare := map[string]bool{id: true}, c.WasStuck
 	for {
 		select {
 		case err := <-locked:

@@ -152,6 +152,18 @@ type Login struct{ User, Password string }
 // Connect logs in at the socket of the server. It tries given unless its User is "", then the account in the
 // option files of the mysql client, and then root without a password.
 func (o *Options) Connect(ctx context.Context, given Login, places optionfile.Places) (*wire.Client, error) {
+	return o.connect(ctx, given, places, "name an administrator's account with --user and --password-file")
+}
+
+// ConnectAtStop is Connect for the handover, which systemd runs as root, without a password and without $HOME.
+func (o *Options) ConnectAtStop(ctx context.Context, places optionfile.Places) (*wire.Client, error) {
+	places.Home = cmp.Or(places.Home, "/root")
+	return o.connect(ctx, Login{}, places, "put an administrator's user and password into the group [client] of "+
+		filepath.Join(places.Home, ".my.cnf")+", with the mode 600")
+}
+
+func (o *Options) connect(ctx context.Context, given Login, places optionfile.Places, advice string,
+) (*wire.Client, error) {
 	var logins []Login
 	if given.User != "" {
 		logins = append(logins, given)
@@ -176,5 +188,5 @@ func (o *Options) Connect(ctx context.Context, given Login, places optionfile.Pl
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("%w: name an administrator's account with --user and --password-file", failed)
+	return nil, fmt.Errorf("%w: %s", failed, advice)
 }

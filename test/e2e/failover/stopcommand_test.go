@@ -4,52 +4,52 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"kingbus/internal/base/input"
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
-	"kingbus/test/kit/product"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
 
-// stopCommand runs the command of the systemd drop-in against a server.
+// stoppingUnit stands for a systemd that is about to stop one server. test/packages has the real one.
+const stoppingUnit = `#!/bin/sh
+case "$*" in
+show*' db.service')
+	printf 'Id=db.service\nLoadState=loaded\nActiveState=active\nJob=7\nExecStart={ argv[]=%s ; ignore_errors=no }' ;;
+'kill --signal=KILL -- db.service') kill -KILL "$(cat %s)" ;;
+esac
+`
+
+// stopCommand runs the command of the handover's unit on a machine whose node does not work.
 type stopCommand struct {
-	t   *testing.T
-	db  *mysqltest.Instance
-	dir string // has the mysql client and the login
-	pid string
+	t     *testing.T
+	db    *mysqltest.Instance
+	dir   string // has systemctl, and stands for the root directory
+	maria bool
 }
 
-// newStopCommand starts a server with the account of docs/restart.md.
-func newStopCommand(t *testing.T) *stopCommand {
+func newStopCommand(t *testing.T, flavour mysqltest.Flavour) *stopCommand {
 	t.Helper()
-	product.Track(t, "packaging/mysql", "docs/restart.md")
-	s := &stopCommand{t: t, dir: t.TempDir(), db: mysqltest.Start(t, mysqltest.Options{
-		Name: "db1", Own: true, Persist: true,
-		Args: []string{"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-timeout=4294967295"},
-	})}
-	page, err := os.ReadFile(filepath.Join(product.Root(t), "docs/restart.md"))
-	if err != nil {
+	o := mysqltest.Options{Name: "db1", Flavour: flavour, Own: true, Persist: true, Args: []string{
+		"--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-timeout=4294967295",
+	}}
+	if flavour.MariaDB() {
+		o.Args = []string{"--rpl-semi-sync-master-timeout=4294967295", "--rpl-semi-sync-master-wait-point=AFTER_SYNC"}
+	}
+	s := &stopCommand{t: t, dir: t.TempDir(), db: mysqltest.Start(t, o), maria: flavour.MariaDB()}
+	rig.Execute(t, s.db, "CREATE DATABASE d; CREATE TABLE d.t (id INT); CREATE USER app IDENTIFIED BY 'app'; "+
+		"GRANT INSERT ON d.* TO app; CREATE USER weak@localhost IDENTIFIED BY 'weak'")
+	if err := os.Mkdir(s.dir+"/root", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	rig.Execute(t, s.db, regexp.MustCompile(`CREATE USER .*\n.*;`).FindString(string(page))+
-		"CREATE DATABASE d; CREATE TABLE d.t (id INT); CREATE USER app IDENTIFIED BY 'app'; GRANT INSERT ON d.* TO app")
-	client := s.db.Tool(t.Context(), "mysql").Args
-	script := "#!/bin/sh\nexec"
-	for _, word := range client[:slices.Index(client, "--no-defaults")] {
-		script += " " + input.Shell(word)
-	}
-	s.write("mysql", script+` "$@"`)
-	s.logInWith("stop-secret")
+	s.write("my.cnf", fmt.Sprintf("[mysqld]\nsocket=%s\ndatadir=%s", s.db.Socket, s.db.DataDir))
+	s.write("systemctl", fmt.Sprintf(stoppingUnit, mysqltest.Installed(t, flavour)+" --defaults-file="+s.dir+"/my.cnf",
+		filepath.Join(s.db.Dir, "mysqld.pid")))
 	return s
 }
 
@@ -60,49 +60,42 @@ func (s *stopCommand) write(name, text string) {
 	}
 }
 
-func (s *stopCommand) logInWith(password string) {
-	s.write("login", "[client]\nuser = kingbus_stop\npassword = "+password+"\nsocket = "+s.db.Socket)
-}
-
-// start starts the server if it has ended, and checks that the last stop has persisted nothing.
-func (s *stopCommand) start() {
+// run runs the command with a node that has no port, and checks its exit code and its output.
+func (s *stopCommand) run(code int, want string) {
 	s.t.Helper()
-	rig.Restart(s.t, s.db)
-	v, err := s.db.QueryRow(s.t.Context(), "SELECT @@pid_file AS file, @@offline_mode OR @@read_only AS closed")
-	if err != nil || v["closed"] != "0" {
-		s.t.Fatalf("the server is not open: %v, %v", v, err)
-	}
-	pid, err := os.ReadFile(v["file"])
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.pid = strings.TrimSpace(string(pid))
-	s.db.ExpectCrash()
-}
-
-// run runs the command, and checks its exit code and its output.
-func (s *stopCommand) run(mode string, limit time.Duration, code int, want string) {
-	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 2*wait.Limit())
-	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(product.Root(s.t), "packaging/mysql/kingbus-mysql-stop"),
-		mode, filepath.Join(s.dir, "login"), fmt.Sprint(int(limit.Seconds())), s.pid)
-	cmd.Env, cmd.WaitDelay = []string{"PATH=" + s.dir + ":/usr/bin:/bin"}, time.Second
+	cmd := rig.Command(s.t.Context(), s.t, "server", "handover", "--unit", "db.service", "--config", s.dir+"/missing")
+	cmd.Env = append(cmd.Environ(), "PATH="+s.dir+":"+os.Getenv("PATH"), "HOME=", "KINGBUS_TEST_MYSQL_ROOT="+s.dir)
 	out, err := cmd.CombinedOutput()
-	s.t.Logf("%s: %s", mode, out)
-	if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), want) {
+	s.t.Logf("%s", out)
+	if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), want) ||
+		strings.Contains(string(out), killed) != (want == killed) {
 		s.t.Fatalf("%v; want exit code %d and %q", err, code, want)
 	}
-	if mode == "stop" && code == 0 {
-		wait.For(s.t, "the end of the server", func() error { return wait.That(!s.db.Running(), "it runs") })
-	}
 }
 
-// whileCommitsWait calls stop while applications and an administrator wait for an acknowledgement that
-// never comes. None of them may get a confirmation. The applications reconnect.
-func (s *stopCommand) whileCommitsWait(stop func()) {
+const ended, killed = "the sessions of its applications were ended", "the server was killed"
+
+// kills runs the command, and waits until it has killed the server.
+func (s *stopCommand) kills() {
 	s.t.Helper()
-	rig.Execute(s.t, s.db, "SET GLOBAL rpl_semi_sync_source_enabled = ON")
+	s.db.ExpectCrash()
+	s.run(0, killed)
+	wait.For(s.t, "the end of the server", func() error { return wait.That(!s.db.Running(), "it runs") })
+}
+
+func (s *stopCommand) semiSyncOn() {
+	role := "source"
+	if s.maria {
+		role = "master"
+	}
+	rig.Execute(s.t, s.db, "SET GLOBAL rpl_semi_sync_"+role+"_enabled = ON")
+}
+
+// whileCommitsWait calls before, and restarts the server, while applications and root wait for an acknowledgement
+// that never comes. None of them may get a confirmation. The applications reconnect.
+func (s *stopCommand) whileCommitsWait(before func()) {
+	s.t.Helper()
+	s.semiSyncOn()
 	book := rig.NewBook(s.t)
 	for range 3 {
 		book.StartApplication(s.db.Addr)
@@ -113,47 +106,89 @@ func (s *stopCommand) whileCommitsWait(stop func()) {
 		}
 	})
 	rig.AwaitValue(s.t, s.db, "SELECT COUNT(*) >= 4 AND COUNT(DISTINCT user) = 2 "+
-		"FROM performance_schema.processlist WHERE info LIKE 'INSERT%'", "1")
-	stop()
+		"FROM information_schema.processlist WHERE info LIKE 'INSERT%'", "1")
+	before()
+	if s.db.Running() {
+		if err := s.db.Stop(); err != nil {
+			s.t.Fatal(err)
+		}
+	}
 	book.Stop()
 	if n := book.Count(); n > 0 {
 		s.t.Errorf("%d commits were confirmed without an acknowledgement", n)
 	}
+	rig.Restart(s.t, s.db)
 }
 
-// TestStopCommand: with the systemd drop-in, a stop of MySQL confirms no waiting commit.
-func TestStopCommand(t *testing.T) {
-	need.MoreVersions(t)
+// withEvents: the shutdown of a MariaDB would wait forever for a commit of a scheduled event. read_only alone does not
+// stop an event of root.
+func (s *stopCommand) withEvents() {
+	s.t.Helper()
+	rig.Execute(s.t, s.db, "CREATE EVENT d.e ON SCHEDULE EVERY 1 SECOND DO INSERT INTO d.t VALUES (-1)")
+	s.semiSyncOn()
+	rig.Execute(s.t, s.db, "SET GLOBAL event_scheduler = ON")
+	const waiting = "SELECT COUNT(*) > 0 FROM information_schema.processlist WHERE info LIKE 'INSERT%'"
+	rig.AwaitValue(s.t, s.db, waiting, "1")
+	s.run(0, ended)
+	now, err := s.db.QueryValue(s.t.Context(), "SELECT NOW() + INTERVAL 1 SECOND")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	rig.AwaitValue(s.t, s.db, "SELECT last_executed > '"+now+"' FROM information_schema.events", "1")
+	if got, err := s.db.QueryValue(s.t.Context(), waiting); err != nil || got != "0" {
+		s.t.Fatalf("an event still commits: %s, %v", got, err)
+	}
+	s.restart()
+}
+
+func (s *stopCommand) restart() {
+	s.t.Helper()
+	if err := s.db.Restart(s.t.Context()); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// TestStopWithoutNode: with the handover, a stop confirms no waiting commit, even if no node works.
+func TestStopWithoutNode(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
-	s, long := newStopCommand(t), wait.Limit()
-	s.start()
-	s.run("check", long, 0, "the login works")
-	s.logInWith("wrong")
-	s.run("stop", long, 1, "Access denied")
-	s.logInWith("stop-secret")
-	rig.Execute(t, s.db, "REVOKE PROCESS ON *.* FROM kingbus_stop@localhost")
-	s.run("stop", long, 1, "lacks PROCESS")
-	rig.Execute(t, s.db, "GRANT PROCESS ON *.* TO kingbus_stop@localhost")
-	s.pid = fmt.Sprint(os.Getpid())
-	s.run("check", long, 1, "a different server")
+	flavours := []mysqltest.Flavour{mysqltest.MySQL84, mysqltest.MariaDB1011, mysqltest.MariaDB118}
+	for _, flavour := range flavours[:need.More(t, 2, 3)] {
+		t.Run(string(flavour), func(t *testing.T) {
+			t.Parallel()
+			s := newStopCommand(t, flavour)
+			s.run(0, ended)
+			rig.AwaitValue(t, s.db, "SELECT @@GLOBAL.read_only", "1")
+			s.restart()
+			rig.AwaitValue(t, s.db, "SELECT @@GLOBAL.read_only", "0") // nothing was persisted
+			s.whileCommitsWait(func() { s.run(0, ended) })
 
-	s.start()
-	s.whileCommitsWait(func() { s.run("stop", long, 0, "SIGTERM") })
+			if s.maria {
+				s.withEvents()
+			}
 
-	s.start()
-	s.whileCommitsWait(func() {
-		s.db.Pause()
-		s.run("stop", time.Second, 0, "has not responded for 1 s; sending SIGKILL")
-	})
+			// This account can end no session. Only a writable server is killed for that.
+			s.write("root/.my.cnf", "[client]\nuser = weak\npassword = weak")
+			s.whileCommitsWait(s.kills)
+			if need.More(t, false, true) {
+				s.whileCommitsWait(func() {
+					s.db.Pause()
+					s.kills()
+				})
+			}
+			rig.Execute(t, s.db, "SET GLOBAL read_only = ON")
+			s.run(0, "can stop without a switchover")
+			s.semiSyncOn()
+			s.run(1, "NOT PROTECTED")
 
-	s.start()
-	rig.Execute(t, s.db, "GRANT CONNECTION_ADMIN ON *.* TO app")
-	s.whileCommitsWait(func() { s.run("stop", 3*time.Second, 0, "sending SIG") }) // KILL, if they return in time
-
-	s.start()
-	book := rig.NewBook(t) // without waiting commits, an exempt account is no reason to kill
-	book.StartApplication(s.db.Addr)
-	book.AwaitNext()
-	s.run("stop", long, 0, "SIGTERM")
+			// A refused login says nothing about the server.
+			s.write("root/.my.cnf", "")
+			s.restart()
+			rig.Execute(t, s.db, "ALTER USER CURRENT_USER() IDENTIFIED BY 'unknown'")
+			s.run(1, "/root/.my.cnf")
+			if err := s.db.Exec(t.Context(), "DO 1"); err != nil && !wire.LoginDenied(err) {
+				t.Errorf("the server has not survived a refused login: %v", err)
+			}
+		})
+	}
 }

@@ -3,7 +3,6 @@ package operate
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 
@@ -11,6 +10,11 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
+	"kingbus/internal/base/machine"
+	"kingbus/internal/failover/install"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/mysql/service"
+	"kingbus/internal/mysql/wire"
 )
 
 func serverHandoverCommand(p cli.Process) *cobra.Command {
@@ -27,7 +31,10 @@ If the server stays the source, kingbus ends the sessions of its applications, a
 writes. A server that is about to stop becomes the source only if you name it in a failover.
 If applications cannot log in to the replica, automatic failover waits for the source. These
 effects last until the server restarts, or for five minutes. Before an upgrade from 0.6.0
-is finished, writes can resume sooner.`,
+is finished, writes can resume sooner.
+
+With --unit, the command needs no node to end the sessions. It then logs in at the socket, as
+root or with /root/.my.cnf. If the sessions do not end, it kills the server, unless that is read-only.`,
 		Example: "  kingbus server handover\n  kingbus server handover db1",
 		Args:    cobra.MaximumNArgs(1),
 	}
@@ -38,30 +45,65 @@ is finished, writes can resume sooner.`,
 	)
 	out := cli.JSONFlag(cmd, p)
 	cli.StrictFlag(cmd, "the server stays the source, writes were cut off, or work is left")
-	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
+	var done roster.Handover
+	askNode := cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) (err error) {
 		ask := api.PrepareStop{Server: strings.Join(args, "")}
 		if ask.Server == "" && (len(args) > 0 || c.Local.Admin.URL != "") {
 			return cli.UsageError("name the server; only a node on its machine can find it without a name")
 		}
+		done, err = api.OpHandOver.Call(ctx, c.Client, ask)
+		return err
+	}).RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *unit != "" {
-			state, err := exec.CommandContext(ctx, "systemctl", "show", "--property=ActiveState,Job", "--", *unit).
-				CombinedOutput()
+			state, err := machine.Systemctl(cmd.Context(), "show", "--property=ActiveState,Job", "--", *unit)
 			if err != nil {
-				return fmt.Errorf("NOT PROTECTED: systemctl show: %w: %s", err, cli.Printable(string(state)))
+				return cli.WithCode(cli.ExitFailed, fmt.Errorf("NOT PROTECTED: %w", err))
 			}
-			if !aboutToStop(string(state)) {
+			if !aboutToStop(state) {
 				return out.Done("nothing was changed: " + *unit + " has already ended, or does not stop")
 			}
 		}
-		done, err := api.OpHandOver.Call(ctx, c.Client, ask)
+		err := askNode(cmd, args)
+		// A node that only follows the server, or has no majority, gives a reason why it has done nothing.
+		if *unit != "" && (err != nil || done.To == "" && !done.SessionsEnded && done.Reason != "") {
+			if err != nil {
+				done = roster.Handover{Server: *unit, Reason: err.Error()}
+			}
+			err = stopWithoutNode(cmd.Context(), p, *unit, &done)
+		}
 		if err != nil {
-			return fmt.Errorf("NOT PROTECTED: %w", err)
+			return cli.WithCode(cli.ExitFailed, fmt.Errorf("NOT PROTECTED: %w", err))
 		}
 		p.DoubtIf(done.SessionsEnded, "there was no switchover")
 		p.DoubtIf(done.To != "" && done.CutOff, "writes were cut off")
 		p.DoubtIf(done.To != "" && done.Reason != "", cli.WorkLeft)
-		return out.Result(done, cli.Printable(done.Text()))
-	})
+		return cli.WithCode(cli.ExitFailed, out.Result(done, cli.Printable(done.Text())))
+	}
+	return cmd
+}
+
+// stopWithoutNode keeps the shutdown of a unit's server from confirming commits, and adds its result to done.
+func stopWithoutNode(ctx context.Context, p cli.Process, unit string, done *roster.Handover) error {
+	var options *service.Options
+	server, err := service.Find(ctx, unit)
+	if err == nil {
+		options, err = server.Options(ctx, nil)
+	}
+	var stop install.Stop
+	if err == nil {
+		stop, err = install.BeforeStop(ctx, unit, func(ctx context.Context) (*wire.Client, error) {
+			return options.ConnectAtStop(ctx, cli.UsualPlaces(p))
+		})
+	}
+	done.SessionsEnded = stop.SessionsEnded
+	if stop.Killed != nil {
+		done.Reason += "; the server was killed to end them: " + stop.Killed.Error()
+	}
+	if err != nil {
+		return fmt.Errorf("no handover (%s), and the sessions have not ended: %w", done.Reason, err)
+	}
+	return nil
 }
 
 // aboutToStop reports whether the properties of a unit show a running server with a waiting job. systemd also stops

@@ -29,7 +29,7 @@ import (
 )
 
 // managingUser is the default name of kingbus's account at the MySQL servers.
-const managingUser = "kingbus_admin"
+const managingUser = mysqlctl.UsualUser
 
 // preparation is one run of `kingbus server prepare`.
 type preparation struct {
