@@ -55,7 +55,7 @@ func (r *reader) parse(path, text string) (err error) {
 	for i, line := range strings.Split(textfile.Trim(text), "\n") {
 		switch {
 		case line == "" || line[0] == '#' || line[0] == ';':
-		case line[0] == '!':
+		case line[0] == '!', strings.HasPrefix(line, "?includedir"): // with ?, MariaDB skips unreadable files
 			err = r.include(line[1:])
 		case line[0] == '[':
 			name, _, closed := strings.Cut(line[1:], "]")

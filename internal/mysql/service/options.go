@@ -11,7 +11,9 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kingbus/internal/mysql/optionfile"
@@ -38,40 +40,14 @@ type Options struct {
 	printed string
 }
 
+// Unfound is the File of an option that the binary prints, but that is in none of the files as we read them.
+const Unfound = "an option file that kingbus cannot find"
+
 // Options reads the options. planned has the texts of files that are not written yet, by their paths.
 func (s *Server) Options(ctx context.Context, planned map[string]string) (*Options, error) {
-	selection := slices.DeleteFunc(slices.Clone(s.Args), func(arg string) bool { return !selectsFiles(arg) })
-	if slices.Contains(selection, "--no-defaults") { // MySQL would then ignore --print-defaults, and start
-		selection = []string{"--defaults-file=" + os.DevNull}
-	}
-	printed, err := s.run(ctx, append(selection, "--print-defaults")...)
-	files := optionfile.Server{Groups: s.Groups, Planned: planned}
-	for _, path := range s.Files {
-		err = cmp.Or(files.Read(path), err) // our error names the line
-	}
-	if err != nil {
-		return nil, fmt.Errorf("the server cannot read its option files: %w", err)
-	}
-	_, printed, _ = strings.Cut(printed, "\n")
-	o := &Options{Server: s, Dirs: files.Dirs, Ignored: files.Ignored, printed: " " + strings.TrimSpace(printed) + " "}
-	// The server skips a file that its user may not read.
-	read := map[string]bool{}
-	for _, l := range files.Lines {
-		_, isPlanned := planned[l.File]
-		read[l.File] = read[l.File] || isPlanned || strings.Contains(o.printed, argument(l))
-	}
-	for _, l := range files.Lines {
-		if read[l.File] {
-			o.All = append(o.All, s.Resolve(l))
-		}
-	}
-	for _, arg := range slices.DeleteFunc(slices.Clone(s.Args), selectsFiles) {
-		l := optionfile.Line{File: "the command line of the unit " + s.Unit}
-		l.Name, l.Value, l.HasValue = strings.Cut(strings.TrimPrefix(arg, "--"), "=")
-		o.All = append(o.All, s.Resolve(l))
-	}
-	if s.MariaDB || !o.On("persisted_globals_load") {
-		return o, nil
+	o, err := s.Configured(ctx, planned)
+	if err != nil || s.MariaDB || !o.On("persisted_globals_load") {
+		return o, err
 	}
 	path := filepath.Join(o.Get("datadir"), "mysqld-auto.cnf")
 	text, err := os.ReadFile(path)
@@ -86,9 +62,83 @@ func (s *Server) Options(ctx context.Context, planned map[string]string) (*Optio
 	return o, nil
 }
 
+// Configured is Options without the persisted variables, which belong to the present data.
+func (s *Server) Configured(ctx context.Context, planned map[string]string) (*Options, error) {
+	selection := slices.DeleteFunc(slices.Clone(s.Args), func(arg string) bool { return !selectsFiles(arg) })
+	if slices.Contains(selection, "--no-defaults") { // MySQL would then ignore --print-defaults, and start
+		selection = []string{"--defaults-file=" + os.DevNull}
+	}
+	printed, err := s.run(ctx, append(selection, "--print-defaults")...)
+	files := optionfile.Server{Groups: s.Groups, Planned: planned}
+	for _, path := range s.Files {
+		err = cmp.Or(files.Read(path), err) // our error names the line
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the server cannot read its option files: %w", err)
+	}
+	_, printed, _ = strings.Cut(printed, "\n")
+	o := &Options{Server: s, Dirs: files.Dirs, Ignored: files.Ignored}
+	o.printed = " " + strings.TrimSuffix(printed, "\n") + " "
+	// A line counts only if the binary prints it. For example, the server skips a file that its user may not read.
+	rest := o.printed
+	for _, l := range files.Lines {
+		if _, isPlanned := planned[l.File]; isPlanned || strings.Contains(o.printed, o.argument(l)) {
+			o.All, rest = append(o.All, s.Resolve(l)), strings.Replace(rest, o.argument(l), " ", 1)
+		}
+	}
+	add := func(file, arg string) {
+		l := optionfile.Line{File: file}
+		l.Name, l.Value, l.HasValue = strings.Cut(strings.TrimPrefix(arg, "--"), "=")
+		o.All = append(o.All, s.Resolve(l))
+	}
+	if planned == nil && strings.TrimSpace(rest) != "" { // with planned files, the binary has read other texts
+		// Binary may be a script that adds options.
+		added, _ := s.run(ctx, "--defaults-file="+os.DevNull, "--print-defaults")
+		for _, arg := range strings.Split(strings.TrimSpace(rest), " --") {
+			if arg = strings.TrimSpace(arg); strings.Contains(added, "--"+strings.TrimPrefix(arg, "--")+" ") {
+				add(s.Binary, arg)
+			} else {
+				add(Unfound, arg)
+			}
+		}
+	}
+	for _, arg := range slices.DeleteFunc(slices.Clone(s.Args), selectsFiles) {
+		add("the command line of the unit "+s.Unit, arg)
+	}
+	return o, o.findDatadir(ctx)
+}
+
+// findDatadir asks the binary, unless an option has an absolute path. Distributions build different defaults in.
+func (o *Options) findDatadir(ctx context.Context) error {
+	if filepath.IsAbs(o.Get("datadir")) {
+		return nil
+	}
+	args := []string{"--skip-grant-tables"} // MariaDB would open its table of plugins
+	for _, name := range []string{"basedir", "datadir"} {
+		if option, set := o.Last(name); set {
+			args = append(args, "--"+name+"="+option.Setting)
+		}
+	}
+	help, err := o.help(ctx, args...)
+	if err != nil {
+		return fmt.Errorf("ask the server for its data directory: %w", err)
+	}
+	dir := filepath.Clean(Values(help)["datadir"])
+	if option, set := o.Last("datadir"); set {
+		option.Setting = dir
+		o.All = append(o.All, option)
+	} else {
+		o.Defaults["datadir"] = dir
+	}
+	return nil
+}
+
 // argument returns a line as --print-defaults prints it, with the spaces around it.
-func argument(l optionfile.Line) string {
-	if l.HasValue {
+func (s *Server) argument(l optionfile.Line) string {
+	switch {
+	case !s.MariaDB && strings.HasPrefix(l.Name, "password"):
+		return " --password=***** "
+	case l.HasValue:
 		return " --" + l.Name + "=" + l.Value + " "
 	}
 	return " --" + l.Name + " "
@@ -134,7 +184,10 @@ func (s *Server) Resolve(l optionfile.Line) Option {
 	if !l.HasValue {
 		o.Setting = "ON"
 	}
-	name := strings.ReplaceAll(strings.ToLower(l.Name), "-", "_")
+	name := strings.ReplaceAll(l.Name, "-", "_")
+	if s.MariaDB { // MySQL knows no name with capitals
+		name = strings.ToLower(name)
+	}
 	for {
 		if full := s.fullName(name); full != "" {
 			name = full
@@ -205,11 +258,11 @@ func (o *Options) Path(variable string) string {
 
 // Confirms reports whether the binary has printed an option of a file, and no later one for its variable.
 func (o *Options) Confirms(option Option) bool {
-	at := strings.LastIndex(o.printed, argument(option.Line))
+	at := strings.LastIndex(o.printed, o.argument(option.Line))
 	if at < 0 {
 		return false
 	}
-	for _, word := range strings.Fields(o.printed[at+len(argument(option.Line)):]) {
+	for _, word := range strings.Fields(o.printed[at+len(o.argument(option.Line)):]) {
 		name, _, _ := strings.Cut(word, "=")
 		if name, is := strings.CutPrefix(name, "--"); is &&
 			o.Resolve(optionfile.Line{Name: name}).Variable == option.Variable {
@@ -219,21 +272,32 @@ func (o *Options) Confirms(option Option) bool {
 	return true
 }
 
-// Same reports whether two values mean the same, such as ON and 1, or 8M and 8388608.
+// Same reports whether two values mean the same, such as ON and 1, or 8M and 8388608. It knows only the usual
+// spellings, so a refusal must also ask the binary.
 func Same(a, b string) bool { return plain(a) == plain(b) }
+
+var (
+	sized    = regexp.MustCompile(`^(\d+)([KMGT])B?$`)
+	decimal  = regexp.MustCompile(`^\d+\.\d+$`)
+	wordList = regexp.MustCompile(`^[\w.]+(,[\w.]+)+$`)
+)
 
 func plain(value string) string {
 	value = strings.ToUpper(value)
-	switch value {
-	case "ON", "TRUE":
+	switch size := sized.FindStringSubmatch(value); {
+	case value == "ON", value == "TRUE":
 		return "1"
-	case "OFF", "FALSE":
+	case value == "OFF", value == "FALSE":
 		return "0"
+	case size != nil:
+		n, _ := strconv.ParseUint(size[1], 10, 64) // too many digits give the maximum
+		return fmt.Sprint(n << (10 * (1 + strings.Index("KMGT", size[2]))))
+	case decimal.MatchString(value):
+		return strings.TrimSuffix(strings.TrimRight(value, "0"), ".")
+	case wordList.MatchString(value):
+		return strings.Join(slices.Sorted(strings.SplitSeq(value, ",")), ",")
+	case filepath.IsAbs(value):
+		return filepath.Clean(value)
 	}
-	var n uint64
-	var unit string
-	if got, _ := fmt.Sscanf(value, "%d%s", &n, &unit); got == 2 && len(unit) == 1 && strings.Contains("KMGT", unit) {
-		return fmt.Sprint(n << (10 * (1 + strings.Index("KMGT", unit))))
-	}
-	return value
+	return strings.Replace(value, "UTF8MB3", "UTF8", 1)
 }

@@ -38,9 +38,8 @@ type Server struct {
 // New asks the binary of a server about itself.
 func New(ctx context.Context, c Command) (*Server, error) {
 	s := &Server{Command: c}
-	// With a real data directory, even the help would open files there. It fails without the directory for exports.
-	help, err := s.run(ctx, "--no-defaults", "--datadir=/nonexistent/kingbus", "--secure-file-priv=", "--verbose",
-		"--help")
+	// With a real data directory, even the help would open files there.
+	help, err := s.help(ctx, "--datadir=/nonexistent/kingbus")
 	if err != nil {
 		return nil, err
 	}
@@ -51,6 +50,24 @@ func New(ctx context.Context, c Command) (*Server, error) {
 	return s, s.parseHelp(help, cmp.Or(c.Env["HOME"], home))
 }
 
+// help returns the output of --verbose --help without option files. It would fail without the directory for exports.
+func (s *Server) help(ctx context.Context, args ...string) (string, error) {
+	return s.run(ctx, slices.Concat([]string{"--no-defaults"}, args,
+		[]string{"--secure-file-priv=", "--verbose", "--help"})...)
+}
+
+// Values returns the table in the output of --verbose --help, by names with underscores. It leaves out
+// secure_file_priv, which our command lines set.
+func Values(help string) map[string]string {
+	_, table, _ := strings.Cut(help, "\nVariables (--variable-name=value)\n")
+	values := map[string]string{}
+	for _, row := range helpDefault.FindAllStringSubmatch(table, -1) {
+		values[strings.ReplaceAll(row[1], "-", "_")] = strings.TrimSuffix(row[2], "(No default value)")
+	}
+	delete(values, "secure_file_priv")
+	return values
+}
+
 var (
 	helpFiles   = regexp.MustCompile(`(?m)^Default options are read from.*\n(.*)\nThe following groups are read: (.*)`)
 	helpDefault = regexp.MustCompile(`(?m)^([a-z][\w.-]*) +(.*)$`)
@@ -59,17 +76,15 @@ var (
 // parseHelp completes s from the output of --verbose --help.
 func (s *Server) parseHelp(help, home string) error {
 	head, _, _ := strings.Cut(help, "\n")
-	_, table, _ := strings.Cut(help, "\nVariables (--variable-name=value)\n")
+	s.MariaDB, s.Defaults = version.IsMariaDB(head), Values(help)
 	found := helpFiles.FindStringSubmatch(help)
-	if found == nil || table == "" {
+	if found == nil || len(s.Defaults) == 0 {
 		return fmt.Errorf("`%s --verbose --help` does not name its option files and its variables", s.Binary)
 	}
-	s.MariaDB, s.Defaults = version.IsMariaDB(head), map[string]string{}
-	for _, row := range helpDefault.FindAllStringSubmatch(table, -1) {
-		s.Defaults[strings.ReplaceAll(row[1], "-", "_")] = strings.TrimSuffix(row[2], "(No default value)")
-	}
-	delete(s.Defaults, "pid_file") // it depends on the data directory
-	s.Defaults["datadir"] = "/var/lib/mysql"
+	// These depend on the data directory, which Configured finds.
+	delete(s.Defaults, "pid_file")
+	s.Defaults["datadir"], s.Defaults["lower_case_table_names"] = "", "0"
+	s.Defaults["default_time_zone"] = cmp.Or(s.Defaults["default_time_zone"], "SYSTEM")
 	s.Groups = strings.Fields(found[2])
 	if s.Suffix = cmp.Or(s.arg("--defaults-group-suffix"), s.Env["MYSQL_GROUP_SUFFIX"]); s.Suffix != "" {
 		for _, group := range s.Groups {

@@ -165,3 +165,48 @@ func TestOptions(t *testing.T) {
 		})
 	}
 }
+
+// TestBinaryDecides has what only the binary knows: its data directory, and the options that it reads.
+func TestBinaryDecides(t *testing.T) {
+	for _, flavour := range []mysqltest.Flavour{mysqltest.MySQL84, mysqltest.MariaDB118} {
+		t.Run(string(flavour), func(t *testing.T) {
+			binary, dir := mysqltest.Installed(t, flavour), t.TempDir()
+			include, name := "!includedir", "password_history" // MySQL prints that as --password=*****
+			if flavour.MariaDB() {
+				include, name = "?includedir", "join_buffer_size"
+			}
+			for path, text := range map[string]string{
+				"my.cnf":  "[mysqld]\ndatadir=relative\n" + include + " " + dir + "/d\n",
+				"d/a.cnf": "[mysqld]\n" + name + "=500\n",
+				// The script has an option that is in no file, and another built-in data directory.
+				"mysqld": "#!/bin/sh\n" + binary + ` "$@" | sed '/=500 \|password=/s/$/--back-log=9 /; ` +
+					`/^datadir /{/relative\|nonexistent/!s,/.*,/var/lib/mariadb/,}'`,
+			} {
+				if err := (machine.File{Path: filepath.Join(dir, path), Text: text, Mode: 0o755}).Write(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			read := func(arg string) *Options {
+				s, err := New(t.Context(), Command{Binary: dir + "/mysqld", Args: []string{arg}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				o, err := s.Options(t.Context(), nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return o
+			}
+			o := read("--defaults-file=" + dir + "/my.cnf")
+			found, _ := o.Last(name)
+			unfound, _ := o.Last("back_log")
+			if found.Place() != dir+"/d/a.cnf:2" || unfound.File != Unfound ||
+				o.Get("datadir") != filepath.Join(o.Defaults["basedir"], "relative") {
+				t.Errorf("got %v, %v and %s", found, unfound, o.Get("datadir"))
+			}
+			if got := read("--no-defaults").Get("datadir"); got != "/var/lib/mariadb" {
+				t.Errorf("the built-in data directory is %q", got)
+			}
+		})
+	}
+}

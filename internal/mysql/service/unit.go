@@ -7,6 +7,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -46,21 +47,9 @@ func Find(ctx context.Context, unit string) (*Server, error) {
 			return nil, fmt.Errorf("%.80q is not the name of a unit", unit)
 		}
 	}
-	manager, _ := machine.Systemctl(ctx, "show-environment") // the next call reports a systemd that does not work
-	var found []Command
-	for _, name := range names {
-		shown, err := machine.Systemctl(ctx, "show",
-			"--property=Id,LoadState,ActiveState,User,ExecStart,Environment,EnvironmentFiles", "--", name+".service")
-		if err != nil {
-			return nil, fmt.Errorf("this command needs systemd: %w", err)
-		}
-		c := parseUnit(shown, manager, func(path string) string {
-			text, _ := textfile.Read(path, textfile.MaxSize) // most of these files are optional
-			return text
-		})
-		if c.Unit != "" && !slices.ContainsFunc(found, func(other Command) bool { return other.Unit == c.Unit }) {
-			found = append(found, c)
-		}
+	found, err := commands(ctx, names)
+	if err != nil {
+		return nil, err
 	}
 	if len(found) > 1 {
 		found = slices.DeleteFunc(found, func(c Command) bool { return !c.Running })
@@ -77,6 +66,69 @@ func Find(ctx context.Context, unit string) (*Server, error) {
 			"are unknown: choose another unit with --unit, or follow docs/limits/install.md", found[0].Unit)
 	}
 	return New(ctx, found[0])
+}
+
+// commands returns how systemd starts those of some units that exist.
+func commands(ctx context.Context, names []string) ([]Command, error) {
+	manager, _ := machine.Systemctl(ctx, "show-environment") // the next call reports a systemd that does not work
+	var found []Command
+	for _, name := range names {
+		shown, err := machine.Systemctl(ctx, "show",
+			"--property=Id,LoadState,ActiveState,User,ExecStart,Environment,EnvironmentFiles", "--", name+".service")
+		if err != nil {
+			return nil, fmt.Errorf("this command needs systemd: %w", err)
+		}
+		c := parseUnit(shown, manager, func(path string) string {
+			text, _ := textfile.Read(path, textfile.MaxSize) // most of these files are optional
+			return text
+		})
+		if c.Unit != "" && !slices.ContainsFunc(found, func(other Command) bool { return other.Unit == c.Unit }) {
+			found = append(found, c)
+		}
+	}
+	return found, nil
+}
+
+// Installed returns the options of each server of this machine that it can read, without persisted variables. With the
+// name of a unit, it returns only that server. binary, with its usual option files, stands in for a server without
+// systemd, or behind a script. The error says why the list may be incomplete.
+func Installed(ctx context.Context, unit, binary string) (all []*Options, failed error) {
+	names := []string{strings.TrimSuffix(unit, ".service")}
+	if unit == "" {
+		names = slices.Clone(usualUnits)
+		listed, _ := machine.Systemctl(ctx, "list-units", "--all", "--plain", "--no-legend", "--type=service",
+			"mariadb@*", "mysql@*", "mysqld@*") // the next call reports a systemd that does not work
+		for line := range strings.Lines(listed) {
+			if name, _, is := strings.Cut(strings.TrimSpace(line), ".service "); is {
+				names = append(names, name)
+			}
+		}
+	}
+	found, err := commands(ctx, names)
+	if _, absent := os.Stat("/run/systemd/system"); absent == nil {
+		failed = err
+	}
+	found = slices.DeleteFunc(found, func(c Command) bool { return c.Binary == "" })
+	if unit == "" || len(found) == 0 {
+		c := Command{Binary: binary, Env: map[string]string{}}
+		for _, assignment := range os.Environ() {
+			name, value, _ := strings.Cut(assignment, "=")
+			c.Env[name] = value
+		}
+		found = append(found, c)
+	}
+	for _, c := range found {
+		var options *Options
+		s, err := New(ctx, c)
+		if err == nil {
+			options, err = s.Configured(ctx, nil)
+		}
+		if err == nil {
+			all = append(all, options)
+		}
+		failed = errors.Join(failed, err)
+	}
+	return all, failed
 }
 
 // parseUnit reads the output of `systemctl show`, and of `systemctl show-environment`. Unit is "" if there is none.

@@ -22,6 +22,7 @@ import (
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/archive/backups"
+	"kingbus/internal/storage/stream"
 )
 
 // handed is what the files of a user's copy show before its first start.
@@ -71,8 +72,7 @@ func (c CreateConfig) judgeDirectory(ctx context.Context, program scratch.Progra
 	if err != nil {
 		return "", h, fmt.Errorf("--from-dir: %w", err)
 	}
-	here := futureServer{Into: Into{Dir: dir}, options: readOptions(ctx, program)}
-	if here.configured() || here.isTarget("/var/lib/mysql") {
+	if findFuture(ctx, Into{Dir: dir}, program, stream.Status{}).configured() {
 		return "", h, fmt.Errorf("%s is the data directory of this machine's server, and would lose its binlog and "+
 			"its channels. Name a copy at another path, or use --from", c.FromDir)
 	}

@@ -106,7 +106,8 @@ func TestInnoDBLogs(t *testing.T) {
 func TestServersDirectory(t *testing.T) {
 	live, c := t.TempDir(), &creation{}
 	c.server.Program.Path = filepath.Join(t.TempDir(), "mysqld")
-	wantError(t, os.WriteFile(c.server.Program.Path, []byte("#!/bin/sh\necho mysqld --datadir="+live+"/\n"), 0o755), "")
+	wantError(t, os.WriteFile(c.server.Program.Path, []byte(standIn), 0o755), "")
+	wantError(t, os.WriteFile(c.server.Program.Path+".options", []byte("--datadir="+live+"/\n"), 0o600), "")
 	for dir, want := range map[string]string{live: "this machine's server", t.TempDir(): "is no data directory"} {
 		c.FromDir = dir
 		wantError(t, c.takeDirectory(t.Context()), want)

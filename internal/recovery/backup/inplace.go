@@ -65,7 +65,7 @@ func (a *Archive) restoreInPlace(ctx context.Context, r Request, into Into) (o O
 	if err := u.hold(ctx); err != nil {
 		return o, err
 	}
-	future := futureServer{into, readOptions(ctx, c.program), a.status()}
+	future := findFuture(ctx, into, c.program, a.status())
 	if err := c.fill(ctx, &c.clone.target, future, &o); err != nil {
 		return o, c.clone.failed(ctx, err)
 	}
@@ -339,18 +339,18 @@ func (c *choice) judgeClone(ctx context.Context, into *Into) (err error) {
 	if c.owner, err = scratch.FindOwner(c.RunAs, c.Dir); err != nil {
 		return err
 	}
-	here := futureServer{Into: Into{Dir: c.Dir}, options: readOptions(ctx, c.program), binlog: c.from.status()}
 	if into != nil {
-		here.Into = *into
+		future := findFuture(ctx, *into, c.program, c.from.status())
 		doubts := h.fulltextDoubts(c.Dir) // a restore of tables copies no index
 		c.accept = func(p *Plan) error {
 			p.Doubt("fulltext", doubts...)
-			return here.accept(p)
+			return future.accept(p)
 		}
 	}
-	if !c.Clone.Confirmed && here.isMachines(ctx) {
-		return fmt.Errorf("%s is the data directory of this machine's server, which may have the last copy of some "+
-			"commits. Name a clone at another path. If you have mounted a clone there, add --confirm-clone", c.Dir)
+	if !c.Clone.Confirmed {
+		if err := refuseMachines(ctx, c.Dir, into, c.program); err != nil {
+			return err
+		}
 	}
 	return cmp.Or(c.program.Opens(h.version), checkConfined(c.RunAs, h.version), inspectClone(c.Dir),
 		c.owner.Enters(filepath.Dir(c.Dir)))

@@ -52,7 +52,7 @@ func TestJudgeClone(t *testing.T) {
 	configured := func(confirmed bool) func(string, *Request) error {
 		return func(dir string, r *Request) error {
 			r.Clone.Confirmed = confirmed
-			return os.WriteFile(r.Mysqld+".options", []byte("mysqld\n--datadir="+dir+"/\n"), 0o600)
+			return os.WriteFile(r.Mysqld+".options", []byte("--datadir="+dir+"/\n"), 0o600)
 		}
 	}
 	mysql84 := "12345678\x00\x01\x3a\x12" + strings.Repeat("\x00", 50)
@@ -89,9 +89,8 @@ func TestJudgeClone(t *testing.T) {
 			dir := filepath.Join(top, "clone")
 			r := Request{Clone: &Clone{Dir: dir}, Mysqld: filepath.Join(top, "mysqld"), RunAs: confinedUser(t)}
 			writeFiles(t, dir, "ibdata1", "undo_001", "undo_002", "d/t.ibd")
-			const server = "#!/bin/sh\n[ $1 = --print-defaults ] && exec cat $0.options\necho mysqld Ver 8.4.2\n"
 			wantError(t, errors.Join(os.Chmod(filepath.Dir(top), 0o755), os.Chmod(top, 0o755),
-				os.WriteFile(r.Mysqld, []byte(server), 0o755), write("mysql.ibd", mysql84)(dir, nil),
+				os.WriteFile(r.Mysqld, []byte(standIn), 0o755), write("mysql.ibd", mysql84)(dir, nil),
 				tc.change(dir, &r)), "")
 			before := filesOf(t, top)
 			c := &choice{Request: r, from: &Archive{}, clone: &inPlace{}}

@@ -14,10 +14,10 @@ import (
 	"time"
 	"unicode"
 
-	"kingbus/internal/mysql/service"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/recovery/backup/pages"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/storage/stream"
 )
 
 // During a restore in place, the target has the guards and cloneDir. That name lacks scratch.DirPrefix, so that no
@@ -28,17 +28,22 @@ const (
 	cloneOld  = "old"  // its logs and machineFiles
 )
 
-// isMachines reports whether the directory is that of this machine's server, by its option files or by its unit.
-func (f futureServer) isMachines(ctx context.Context) bool {
-	if f.configured() || f.isTarget("/var/lib/mysql") {
-		return true
+// refuseMachines refuses the directory of any server of this machine, and all directories while one of them is
+// unknown. into may be nil.
+func refuseMachines(ctx context.Context, dir string, into *Into, p scratch.Program) error {
+	f := findFuture(ctx, Into{Dir: dir}, p, stream.Status{})
+	if !f.configured() && f.unknown == nil && into != nil && into.Unit != "" { // it can have any name
+		f = findFuture(ctx, *into, p, stream.Status{})
 	}
-	s, err := service.Find(ctx, f.Unit)
-	if err != nil { // the machine need not have a server
-		return false
+	switch {
+	case f.configured():
+		return fmt.Errorf("%s is the data directory of this machine's server, which may have the last copy of some "+
+			"commits. Name a clone at another path. If you have mounted a clone there, add --confirm-clone", dir)
+	case f.unknown != nil:
+		return fmt.Errorf("it is unknown whether %s is the data directory of this machine's server. If it is a clone, "+
+			"add --confirm-clone: %w", dir, f.unknown)
 	}
-	options, err := s.Options(ctx, nil)
-	return err == nil && filepath.IsAbs(options.Get("datadir")) && f.isTarget(options.Get("datadir"))
+	return nil
 }
 
 func errEncryptedClone(what string) error {

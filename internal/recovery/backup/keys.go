@@ -134,8 +134,8 @@ func (f futureServer) keysAdvice(keyring string) string {
 func (f futureServer) checkStart(keyring string) error {
 	switch {
 	case f.Unit == "" || keyring == "":
-	case keyring == scratch.MariaKeyring && f.options[keyFileVariable] != "":
-	case keyring == scratch.PluginKeyring && f.resolve(f.options["keyring_file_data"]) == f.resolve(keyring):
+	case keyring == scratch.MariaKeyring && f.option(keyFileVariable) != "":
+	case keyring == scratch.PluginKeyring && f.resolve(f.option("keyring_file_data")) == f.resolve(keyring):
 	default:
 		return errors.New("--start cannot start the server, because " + f.keysAdvice(keyring))
 	}

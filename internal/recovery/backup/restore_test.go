@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -8,7 +10,11 @@ import (
 	"syscall"
 	"testing"
 
+	"kingbus/internal/mysql/optionfile"
+	"kingbus/internal/mysql/service"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/storage/stream"
+	"kingbus/test/kit/child"
 )
 
 func writeFiles(t *testing.T, dir string, names ...string) {
@@ -62,13 +68,70 @@ func TestTarget(t *testing.T) {
 	wantError(t, (&target{path: second.file("ibdata1")}).guard(self), "not a directory")
 }
 
+// optionsOf returns the options of a command line.
+func optionsOf(line string) *service.Options {
+	o := &service.Options{Server: &service.Server{}}
+	for _, arg := range strings.Split(" "+line, " --")[1:] {
+		var l optionfile.Line
+		l.Name, l.Value, l.HasValue = strings.Cut(strings.TrimSpace(arg), "=")
+		o.All = append(o.All, o.Resolve(l))
+	}
+	return o
+}
+
+// standIn is a mysqld whose option files have the arguments in the file mysqld.options beside it, and whose built-in
+// data directory is /var/lib/mariadb.
+const standIn = `#!/bin/sh
+echo mysqld Ver 8.4.2
+case "$*" in
+*--print-defaults) [ ! -e $0.options ] || cat $0.options ;;
+*--help) printf '%s\n' 'Default options are read from' /nonexistent 'The following groups are read: mysqld' \
+	'Variables (--variable-name=value)' 'datadir   /var/lib/mariadb/' ;;
+esac
+`
+
+// TestUnits: a restore judges the options of the unit that it starts, and a clone may belong to no unit.
+func TestUnits(t *testing.T) {
+	bin, dir, logs := t.TempDir(), t.TempDir(), t.TempDir()
+	writeFiles(t, logs, "old.index")
+	systemd := fmt.Sprintf(`#!/bin/sh
+unit() { printf 'Id=%%s\nLoadState=loaded\nExecStart={ argv[]=%%s ; ignore_errors=no }' "$@"; }
+case "$*" in
+list-units*) echo 'mariadb@b.service loaded failed failed MariaDB' ;;
+*' mariadb.service') unit mariadb.service %[1]s/mysqld ;;
+*' mysql.service') unit mysql.service $OTHER ;;
+*' mariadb@b.service') unit mariadb@b.service '%[1]s/mysqld --datadir=%[2]s --log-bin=%[3]s/old' ;;
+esac
+`, bin, dir, logs)
+	wantError(t, errors.Join(child.WriteScript(bin+"/systemctl", systemd, 0o755),
+		child.WriteScript(bin+"/mysqld", standIn, 0o755)), "")
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	t.Setenv("OTHER", "/usr/bin/mysqld_safe")
+	program := scratch.Program{Path: bin + "/mysqld"}
+	for into, want := range map[[2]string]string{
+		{"/var/lib/mysql", "mariadb"}:   "mariadb would start on its data directory /var/lib/mariadb",
+		{"/var/lib/mariadb", "mariadb"}: "",
+		{dir, "mariadb@b"}:              "the old binlog",
+		{dir, ""}:                       "the old binlog",
+		{dir, "mysql"}:                  "", // only a warning, because the script is unknown
+	} {
+		f := findFuture(t.Context(), Into{Dir: into[0], Unit: into[1]}, program, stream.Status{})
+		wantError(t, f.accept(&Plan{}), want)
+	}
+	for clone, want := range map[string]string{dir: "last copy", "/var/lib/mariadb": "last copy", logs: ""} {
+		wantError(t, refuseMachines(t.Context(), clone, nil, program), want)
+	}
+	t.Setenv("OTHER", "/nonexistent/mysqld")
+	wantError(t, refuseMachines(t.Context(), logs, nil, program), "it is unknown whether")
+}
+
 func TestFutureServer(t *testing.T) {
 	logs := t.TempDir()
 	writeFiles(t, logs, "old.index")
 	var p Plan
 	p.History, p.manifest.Server.Version = 1, "11.8.9-MariaDB"
 	p.manifest.Options = map[string]string{"lower_case_table_names": "1", "innodb_page_size": "32768"}
-	const fits = "mariadbd would have been started with the following arguments:\n--datadir=/no such/data/ " +
+	const fits = "--datadir=/no such/data/ " +
 		"--lower-case-table-names --innodb_page_size=32k --read-only --server-id=2 --log-bin "
 	for more, want := range map[string]string{
 		"":                                   "",
@@ -79,11 +142,12 @@ func TestFutureServer(t *testing.T) {
 		"--innodb-log-group-home-dir=/other": "innodb_log_group_home_dir",
 		"--loose-lower-case-table-names=0":   "needs lower_case_table_names = 1: add that at the end of /etc/",
 		"--read_only=off":                    "needs read_only = ON:",
+		"--skip-read-only":                   "needs read_only = ON",
 		"--server-id=7":                      "`kingbus server install --before-copy`",
 	} {
 		t.Run(want, func(t *testing.T) {
 			f := futureServer{Into: Into{Dir: "/no such/data", Replica: true}}
-			f.options = parseOptions(fits + more + "\n")
+			f.options = optionsOf(fits + more)
 			f.binlog.Source.ServerID = 7
 			wantError(t, f.accept(&p), want)
 		})
@@ -98,7 +162,8 @@ func TestEncryptedSystemTablespace(t *testing.T) {
 	} {
 		var p Plan
 		p.manifest.Options = inheritedOf(map[string]string{name: tc[0]})
-		if got := (futureServer{options: map[string]string{name: tc[1]}}).needs(p); strings.Join(got, "") != tc[2] {
+		f := futureServer{options: optionsOf("--" + name + "=" + tc[1])}
+		if got := f.needs(p); strings.Join(got, "") != tc[2] {
 			t.Errorf("%q: got %q", tc, got)
 		}
 	}

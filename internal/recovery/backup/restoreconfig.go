@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/service"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/stream"
 )
@@ -20,40 +20,39 @@ import (
 // futureServer is the server that will start on a restored directory.
 type futureServer struct {
 	Into
-	// options are those in the machine's option files, by the names of their variables.
-	options map[string]string
+	// options are those of the machine's server with that directory, or else of Unit. They are nil if there is none.
+	options *service.Options
+	// unknown says why the machine may have a server whose options could not be read.
+	unknown error
 	binlog  stream.Status
 }
 
-// readOptions returns what a server finds in its option files, or nil if that is not known.
-func readOptions(ctx context.Context, p scratch.Program) map[string]string {
-	out, err := exec.CommandContext(ctx, p.Path, "--print-defaults").Output()
-	if err != nil {
-		return nil
+// findFuture asks the servers of this machine for their data directories.
+func findFuture(ctx context.Context, into Into, p scratch.Program, binlog stream.Status) futureServer {
+	f := futureServer{Into: into, binlog: binlog}
+	var all []*service.Options
+	all, f.unknown = service.Installed(ctx, into.Unit, p.Path)
+	for _, o := range slices.Backward(all) {
+		if into.Unit != "" || f.isTarget(o.Get("datadir")) {
+			f.options = o
+		}
 	}
-	return parseOptions(string(out))
+	return f
 }
 
-func parseOptions(printed string) map[string]string {
-	options := map[string]string{}
-	for _, option := range strings.Split(strings.ReplaceAll(printed, "\n", " "), " --")[1:] {
-		name, value, hasValue := strings.Cut(strings.TrimSpace(option), "=")
-		if !hasValue {
-			value = "ON"
-		}
-		name = strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_")
-		if name == "plugin_load_add" {
-			value += ";" + options[name]
-		}
-		options[name] = value
-	}
-	return options
+// configured reports whether the options are those of the restored directory.
+func (f futureServer) configured() bool {
+	return f.options != nil && f.isTarget(f.options.Get("datadir"))
 }
 
-// configured reports whether the option files are those of the restored directory.
-func (f futureServer) configured() bool { return f.options != nil && f.isTarget(f.dataDir()) }
-
-func (f futureServer) dataDir() string { return cmp.Or(f.options["datadir"], "/var/lib/mysql") }
+// option returns the value that an option sets, or "". The built-in ones can name another directory.
+func (f futureServer) option(name string) string {
+	if f.options == nil {
+		return ""
+	}
+	o, _ := f.options.Last(name)
+	return o.Setting
+}
 
 func (f futureServer) isTarget(path string) bool {
 	a, _ := os.Stat(f.resolve(path))
@@ -79,9 +78,18 @@ func (f futureServer) accept(p *Plan) error {
 		return err
 	}
 	if !f.configured() {
-		if f.Unit != "" {
+		switch {
+		case f.Unit == "":
+		case f.options == nil:
+			return fmt.Errorf("the data directory of %s is unknown, so correct this, or leave out --start: %w", f.Unit,
+				f.unknown)
+		case f.options.Unit != "":
+			return fmt.Errorf("%s would start on its data directory %s, and not on the restored data: restore into "+
+				"that directory, set datadir = %s in its option files, or leave out --start", f.Unit,
+				f.options.Get("datadir"), f.Dir)
+		default: // a script starts the server, and may give it other options
 			p.Warnings = append(p.Warnings, fmt.Sprintf("the option files name the data directory %s: check that %s "+
-				"uses %s", f.dataDir(), f.Unit, f.Dir))
+				"uses %s", f.options.Get("datadir"), f.Unit, f.Dir))
 		}
 		f.options = nil
 		if needs := f.needs(*p); len(needs) > 0 {
@@ -130,7 +138,11 @@ func (f futureServer) advise(ctx context.Context, r *Restored, c mysqlctl.Conn, 
 func (f futureServer) lacksPlugins(original instance.Libraries, installed []string) (lacking []string) {
 	loaded := strings.Join(installed, ";")
 	if f.configured() {
-		loaded += ";" + f.options["plugin_load"] + ";" + f.options["plugin_load_add"]
+		for _, o := range f.options.All {
+			if strings.HasPrefix(o.Variable, "plugin_load") {
+				loaded += ";" + o.Setting
+			}
+		}
 	}
 	for _, name := range original.Needed() {
 		if library := original[name]; !strings.Contains(loaded, strings.TrimSuffix(library, ".so")) {
@@ -146,8 +158,8 @@ func (f futureServer) needs(p Plan) (needs []string) {
 		{"lower_case_table_names", "0"}, {"innodb_page_size", "16384"}, {"aria_block_size", "8192"},
 		{"innodb_data_file_path", "ibdata1:12M:autoextend"},
 	} {
-		want, have := p.manifest.Options[o[0]], cmp.Or(f.options[o[0]], o[1])
-		if want != "" && plainValue(have) != want {
+		want, have := p.manifest.Options[o[0]], cmp.Or(f.option(o[0]), o[1])
+		if want != "" && !service.Same(have, want) {
 			needs = append(needs, o[0]+" = "+want)
 		}
 	}
@@ -166,27 +178,11 @@ func (f futureServer) needs(p Plan) (needs []string) {
 	return needs
 }
 
-// isOn reports whether the option files turn a switch on.
-func (f futureServer) isOn(name string) bool {
-	value := strings.ToUpper(f.options[name])
-	return instance.IsOn(value) && value != "FALSE"
-}
-
-// plainValue returns the value of a numeric option as the server shows it, and other values unchanged.
-func plainValue(value string) string {
-	number, inKiB := strings.CutSuffix(strings.ToUpper(value), "K")
-	if n, err := strconv.Atoi(number); err == nil && inKiB {
-		return strconv.Itoa(n << 10)
-	}
-	if value == "ON" {
-		return "1"
-	}
-	return value
-}
+func (f futureServer) isOn(name string) bool { return service.Same(f.option(name), "ON") }
 
 // lacksID reports whether the server would have the server_id of the source.
 func (f futureServer) lacksID() bool {
-	return f.options == nil || cmp.Or(f.options["server_id"], "1") == fmt.Sprint(f.binlog.Source.ServerID)
+	return f.options == nil || cmp.Or(f.option("server_id"), "1") == fmt.Sprint(f.binlog.Source.ServerID)
 }
 
 // checkOutside refuses options with which the server would use files from before the restore.
@@ -194,12 +190,12 @@ func (f futureServer) checkOutside() (err error) {
 	for _, name := range []string{
 		"innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "aria_log_dir_path",
 	} {
-		if !f.isTarget(f.options[name]) {
+		if !f.isTarget(f.option(name)) {
 			err = errors.Join(err, fmt.Errorf("the server's option %s names %s, but a restore leaves all files in "+
-				"%s: remove the option until you have moved them", name, f.options[name], f.Dir))
+				"%s: remove the option until you have moved them", name, f.option(name), f.Dir))
 		}
 	}
-	index := cmp.Or(f.options["log_bin_index"], f.options["log_bin"])
+	index := cmp.Or(f.option("log_bin_index"), f.option("log_bin"))
 	if !filepath.IsAbs(index) || f.isTarget(filepath.Dir(index)) { // the result has no binlog
 		return err
 	}
@@ -219,7 +215,7 @@ func (f futureServer) persisted() []string {
 	if f.Replica {
 		all = append(all, "read_only = ON", "super_read_only = ON")
 	}
-	if f.Replica && f.configured() && (f.lacksID() || f.options["server_id"] == "") {
+	if f.Replica && f.configured() && (f.lacksID() || f.option("server_id") == "") {
 		all = append(all, "server_id = @@GLOBAL.server_id") // that of the scratch server is random
 	}
 	return all

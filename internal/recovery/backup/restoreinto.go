@@ -86,7 +86,7 @@ func (a *Archive) RestoreInto(ctx context.Context, r Request, into Into) (o Outc
 	if err != nil {
 		return o, err
 	}
-	future := futureServer{into, readOptions(ctx, c.program), a.status()}
+	future := findFuture(ctx, into, c.program, a.status())
 	o.Owner, c.accept = c.owner.Name, future.accept
 	if o.Plan, err = c.next(ctx); err == nil {
 		err = r.refuse(o.Plan)

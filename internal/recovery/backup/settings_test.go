@@ -49,7 +49,7 @@ func TestCloneSettings(t *testing.T) {
 		dir, mysqld := t.TempDir(), filepath.Join(t.TempDir(), "mysqld")
 		writeFiles(t, dir, "undo_001", "undo_002", tc.file)
 		wantError(t, errors.Join(os.Chmod(filepath.Dir(dir), 0o755),
-			os.WriteFile(mysqld, []byte("#!/bin/sh\necho mysqld Ver 8.4.2\n"), 0o755),
+			os.WriteFile(mysqld, []byte(standIn), 0o755),
 			os.WriteFile(dir+"/mysql.ibd", []byte("12345678\x00\x01\x3a\x12"), 0o600),
 			os.WriteFile(dir+"/mysqld-auto.cnf", []byte(persisted), 0o600)), "")
 		given := map[string]string{tc.variable: "3", "time_zone": "+02:00"}
