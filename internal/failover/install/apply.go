@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"os"
 	"time"
 
 	"kingbus/internal/base/machine"
@@ -39,6 +39,7 @@ func (p *plan) apply(ctx context.Context) error {
 		{p.caFile.Path != "", tellCAAction, func(ctx context.Context) error {
 			return p.Cluster.PutCAFile(ctx, p.caFile)
 		}},
+		{true, "", func(context.Context) error { return p.writeNote() }},
 		{p.restartsNode(), "", p.restartNode},
 	} {
 		if !step.applies {
@@ -73,15 +74,21 @@ func (p *plan) write(files []machine.File) error {
 
 // writeOptions lets the server's binary confirm each of our options, and otherwise restores the files.
 func (p *plan) writeOptions(ctx context.Context) error {
-	if err := errors.Join(p.write(p.options), p.confirm(ctx)); err != nil {
-		return errors.Join(fmt.Errorf("%w. The option files are as before", err), p.restore())
-	}
+	err := p.write(p.options)
 	for _, path := range p.obsolete {
-		if err := machine.Remove(path); err != nil {
-			return err
+		if err == nil {
+			err = machine.Remove(path)
 		}
 	}
-	return nil
+	for _, f := range p.options {
+		if err == nil && p.copying.converts() && isCopy(f.Path) { // a newer file would ask for a restart
+			err = os.Chtimes(f.Path, time.Time{}, p.copyTime)
+		}
+	}
+	if err = errors.Join(err, p.confirm(ctx)); err != nil {
+		return errors.Join(fmt.Errorf("%w. The option files are as before", err), p.reverse(p.changes(false)))
+	}
+	return p.saveRollback()
 }
 
 func (p *plan) confirm(ctx context.Context) error {
@@ -106,22 +113,6 @@ func (p *plan) confirm(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// restore reverses writeOptions.
-func (p *plan) restore() (err error) {
-	paths := slices.Clone(p.obsolete)
-	for _, f := range p.options {
-		paths = append(paths, f.Path)
-	}
-	for _, path := range paths {
-		if p.has(path) {
-			err = errors.Join(err, p.files[path].Write())
-		} else {
-			err = errors.Join(err, machine.Remove(path))
-		}
-	}
-	return err
 }
 
 func (p *plan) exec(ctx context.Context, statement string) error {
@@ -161,16 +152,18 @@ func (p *plan) restartServer(ctx context.Context) error {
 	failed := systemctl("restart", unit)(whole)
 	if failed != nil {
 		failed = fmt.Errorf("%w; `journalctl -u %s` and the server's error log say why", failed, unit)
-		if p.options == nil {
+		all := p.changes(true)
+		if len(all) == 0 {
 			return failed
 		}
 		_ = systemctl("reset-failed", unit)(whole) // the start reports a limit that remains
-		if err := errors.Join(p.restore(), systemctl("start", unit)(whole)); err != nil {
+		if err := errors.Join(p.reverse(all), systemctl("start", unit)(whole)); err != nil {
 			return errors.Join(failed, err)
 		}
 		failed = fmt.Errorf("%w. The server runs again with its earlier option files", failed)
 	}
 	p.out.ServerRestart = RestartDone
+	_ = p.saveRollback() // a file that stays is older than this start
 	wasSource, guarded := p.standing.source, p.whyNotGuarded() == ""
 	err := await(whole, time.Minute, p.resume)
 	// After a failed second step, the server no longer waits for kingbus.

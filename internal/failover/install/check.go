@@ -11,13 +11,11 @@ import (
 
 	"kingbus/internal/base/machine"
 	"kingbus/internal/mysql/optionfile"
+	"kingbus/internal/mysql/portable"
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/settings/acking"
 )
-
-// addUp are the options of which a later line does not replace an earlier one.
-var addUp = []string{"plugin_load_add", "performance_schema_instrument", "optimizer_switch", "optimizer_trace"}
 
 // check returns all obstacles.
 func (p *plan) check(ctx context.Context) error {
@@ -46,7 +44,7 @@ func (p *plan) nodeCanStop(ctx context.Context) error {
 // ourOptions returns the last option of our files for each variable.
 func (p *plan) ourOptions(o *service.Options) (ours []service.Option) {
 	for _, option := range o.All {
-		if p.isOurs(option) && !slices.Contains(addUp, option.Variable) {
+		if (p.isOurs(option) || isCopy(option.File)) && !portable.AddsUp(option.Variable) {
 			ours = slices.DeleteFunc(ours, func(other service.Option) bool { return other.Variable == option.Variable })
 			ours = append(ours, option)
 		}
@@ -54,7 +52,7 @@ func (p *plan) ourOptions(o *service.Options) (ours []service.Option) {
 	return ours
 }
 
-// refuseOverrides prints no value from the source's file, because that can be a secret.
+// refuseOverrides refuses the lines that override what kingbus needs. The operator may override the source's options.
 func (p *plan) refuseOverrides(future *service.Options) {
 	for _, ours := range p.ourOptions(future) {
 		last, _ := future.Last(ours.Variable)
@@ -63,27 +61,23 @@ func (p *plan) refuseOverrides(future *service.Options) {
 			slices.Index(future.All, ssl) > slices.Index(future.All, ours) {
 			last = ssl
 		}
-		if service.Same(last.Setting, ours.Setting) {
+		if isCopy(ours.File) || service.Same(last.Setting, ours.Setting) {
 			continue
 		}
-		what, fix := ours.Variable, "remove it there, or move it before `!includedir "+p.dir+"`"
-		if filepath.Base(ours.File) != sourceFile {
-			what += " = " + ours.Setting
-		}
-		switch {
-		case last.Persisted:
+		what, fix := ours.Variable+" = "+ours.Setting, "remove it there"
+		if last.Persisted {
 			fix = "run RESET PERSIST " + last.Name
-		case last.Number == 0:
-			fix = "remove it there"
-		case filepath.Dir(last.File) == p.dir:
-			fix = "remove it there, or give that file a name that sorts before " + prefix
 		}
 		p.refuse("%s overrides %s of %s: %s", last.Place(), what, filepath.Base(ours.File), fix)
 	}
 	for path := range p.files {
 		reads := func(o service.Option) bool { return o.File == path }
-		if lines, _ := optionfile.Parse(path, p.files[path].Text); filepath.Ext(path) == ".cnf" && lines != nil &&
-			!slices.ContainsFunc(future.All, reads) {
+		lines, _ := optionfile.Parse(path, p.files[path].Text)
+		switch _, planned := p.future[path]; {
+		case planned || lines == nil || slices.ContainsFunc(future.All, reads):
+		case filepath.Base(path) == includedFile:
+			p.refuse("the server does not read %s: %s", path, includeAdvice(path))
+		case filepath.Ext(path) == ".cnf" && (hasPrefix(path) || isCopy(path)):
 			p.refuse("the server does not read %s: check its owner, its mode and its group [mysqld]", path)
 		}
 	}
@@ -91,15 +85,19 @@ func (p *plan) refuseOverrides(future *service.Options) {
 
 // needsRestart reports whether the running server lacks something that it gets only at a start.
 func (p *plan) needsRestart() bool {
-	unread := slices.Clone(p.options)
+	unread := slices.DeleteFunc(slices.Clone(p.options), func(f machine.File) bool {
+		return p.copying.converts() && isCopy(f.Path)
+	})
 	for path, f := range p.files {
 		if p.fresh[path] {
 			unread = append(unread, f)
 		}
 	}
 	return slices.ContainsFunc(unread, func(f machine.File) bool {
-		if name := filepath.Base(f.Path); name == startFile || name == sourceFile || filepath.Ext(name) != ".cnf" {
-			return filepath.Ext(name) == ".cnf"
+		if filepath.Base(f.Path) == startFile || isCopy(f.Path) {
+			return true
+		} else if !hasPrefix(f.Path) || filepath.Ext(f.Path) != ".cnf" {
+			return false
 		}
 		lines, _ := optionfile.Parse(f.Path, f.Text) // service.Options has reported any error
 		return slices.ContainsFunc(lines, func(l optionfile.Line) bool {
@@ -187,7 +185,7 @@ func (p *plan) next() string {
 
 func (p *plan) nextForServer() string {
 	switch {
-	case p.BeforeCopy && !p.noData && (p.now.MariaDB || p.future[p.in(sourceFile)] != ""):
+	case p.BeforeCopy && !p.noData && (p.now.MariaDB || p.copying.given.Text != ""):
 		return fmt.Sprintf("stop %s, move the files in %s aside, and run %s --before-copy`", p.Unit,
 			p.now.Get("datadir"), again)
 	case p.BeforeCopy:

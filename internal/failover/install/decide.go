@@ -64,11 +64,11 @@ func decide(f facts) *plan {
 		NodeRestart:   RestartNone,
 		Files:         []File{},
 		Actions:       []string{},
-		Warnings:      append([]string{}, f.checked.Warnings...),
+		Warnings:      append([]string{}, f.copying.given.Warnings...),
 	}}
 	p.refuseServer()
 	p.planMain()
-	p.planSource()
+	p.planCopy()
 	p.planStart()
 	p.planHandover()
 	p.planMemory()
@@ -145,11 +145,8 @@ func (p *plan) networkLines() []string {
 			"your firewall, remove that option, and restart the server", closed.Place())
 	}
 	bound, _ := p.now.Last("bind_address")
-	remote := func(host string) bool {
-		return host == "" || host == "0.0.0.0" || host == "::" || !lookup.IsLoopback(strings.TrimSpace(host))
-	}
 	switch {
-	case slices.ContainsFunc(strings.Split(bound.Setting, ","), remote) || p.isOurs(bound):
+	case isRemote(bound.Setting) || p.isOurs(bound):
 	case p.standing.managed() && !p.socketUnit: // the nodes reach it in some other way
 	case p.BindAddress != "":
 		return []string{"bind_address = " + p.BindAddress}
@@ -159,6 +156,13 @@ func (p *plan) networkLines() []string {
 			bound.Setting, bound.Place())
 	}
 	return nil
+}
+
+// isRemote reports whether other machines can reach a server with this bind_address.
+func isRemote(bound string) bool {
+	return slices.ContainsFunc(strings.Split(bound, ","), func(host string) bool {
+		return host == "" || host == "0.0.0.0" || host == "::" || !lookup.IsLoopback(strings.TrimSpace(host))
+	})
 }
 
 func (p *plan) mariaLines(isNew bool) (lines []string) {
@@ -249,32 +253,10 @@ func (p *plan) channels() []instance.Channel {
 }
 
 func (p *plan) isOurs(o service.Option) bool {
-	return filepath.Dir(o.File) == p.dir && strings.HasPrefix(filepath.Base(o.File), prefix)
+	return filepath.Dir(o.File) == p.dir && hasPrefix(o.File)
 }
 
-// planSource holds the source's options back while the data that they do not fit is still there.
-func (p *plan) planSource() {
-	f := machine.File{Path: p.in(sourceFile), Text: p.checked.Text, Mode: 0o640}
-	shown, held := p.checked.Masked, p.files[p.in(newSource)]
-	if f.Text == "" && p.BeforeCopy {
-		f.Text, shown = held.Text, "# the content of "+held.Path+"\n"
-	}
-	if f.Text == "" {
-		return
-	}
-	if p.owner != nil {
-		f.Owner = &machine.Owner{GID: p.owner.GID}
-	}
-	p.future[f.Path] = f.Text
-	if p.BeforeCopy && !p.noData && p.files[f.Path].Text != f.Text {
-		f.Path = p.in(newSource)
-	} else if held.Path != "" {
-		p.obsolete = append(p.obsolete, held.Path)
-	}
-	if p.files[f.Path].Text != f.Text {
-		p.add(&p.options, f, shown)
-	}
-}
+func hasPrefix(path string) bool { return strings.HasPrefix(filepath.Base(path), prefix) }
 
 // lacksStart returns the lines of health.MariaConfiguration that are not in effect.
 func (p *plan) lacksStart() (lines []string) {

@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/optionfile"
+	"kingbus/internal/mysql/portable"
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/settings/acking"
@@ -41,7 +42,7 @@ type anyCluster struct{ Cluster }
 
 // options returns the result of some files, which it reads in the order of their names.
 func options(t *testing.T, s *service.Server, texts map[string]string) *service.Options {
-	o := &service.Options{Server: s}
+	o := &service.Options{Server: s, Dirs: []string{dir}}
 	for _, path := range slices.Sorted(maps.Keys(texts)) {
 		if filepath.Ext(path) != ".cnf" {
 			continue
@@ -130,7 +131,11 @@ func emptied(f *facts)  { f.state, f.noData = nil, true }
 func stopped(f *facts)  { f.state = nil }
 func noNode(f *facts)   { f.Cluster, f.Node = nil, nil }
 func given(f *facts) {
-	f.checked.Text, f.checked.Masked = "[mysqld]\ninit_connect = secret\n", "# masked\n"
+	o := service.Option{Line: optionfile.Line{Name: "init_connect", Value: "hidden"}, Variable: "init_connect"}
+	f.copying = copying{
+		given: portable.Checked{Text: "[mysqld]\ninit_connect = hidden\n"},
+		fit:   &portable.Fit{First: []service.Option{o}}, lines: map[service.Option]string{o: "init_connect = hidden"},
+	}
 }
 
 func followed(f *facts) {
@@ -217,13 +222,12 @@ var cases = []struct {
 		"overrides", false,
 		files{myCnf: "loose-sync-bin = 0\nbinlog_format=row\nskip-read-only", "zzz.cnf": "log-slave-updates=0"},
 		nil,
-		"/etc/my.cnf:2 overrides sync_binlog = 1|my.cnf:4 overrides read_only|zzz.cnf:2|" +
-			"sorts before|!binlog_format",
+		"/etc/my.cnf:2 overrides sync_binlog = 1|my.cnf:4 overrides read_only|zzz.cnf:2|!binlog_format",
 	},
 	{"TLS turned off later", false, files{myCnf: "skip-ssl"}, nil, "REFUSED|my.cnf:2 overrides ssl_cert"},
 	{"TLS turned off earlier", false, files{ownFile: "ssl=0"}, nil, "!REFUSED"},
 	{"no network", true, files{ownFile: "skip-networking"}, nil, "REFUSED|50-server.cnf:2|skip_networking"},
-	{"overridden secret", true, files{myCnf: "init_connect=hidden"}, []change{given}, "my.cnf:2|!secret|!hidden"},
+	{"secret", true, nil, []change{given}, firstFile + ": # init_connect has a secret|!hidden|server needed"},
 	{"too early", false, first, []change{restart}, "!start.cnf|server none|pending true|server prepare"},
 	{"no link", false, first, []change{followed, unlinked}, "pending true"},
 	{
@@ -289,12 +293,13 @@ var cases = []struct {
 	},
 	{
 		"before a copy", false, nil, []change{copied, given, restart},
-		"server_id = 77|source.cnf.new: # masked|!secret|!start.cnf|!threads|server none|move the files",
+		"server_id = 77|source.cnf.new: # the options|!hidden|!" + firstFile + 
+			"|!start.cnf|!threads|server none|move the files",
 	},
 	{
-		"data moved aside", false, files{newSource: "a", pendingFile: "", mainFile: playbookMain},
-		[]change{copied, emptied, func(f *facts) { f.standing.Connected = true }},
-		"added.cnf: server_id = 77|threads = 16|source.cnf: # the content|" +
+		"data moved aside", false, files{heldFile: "a", pendingFile: "", mainFile: playbookMain},
+		[]change{copied, emptied, given, func(f *facts) { f.standing.Connected = true }},
+		"added.cnf: server_id = 77|threads = 16|source.cnf: # init_connect|" +
 			"start.cnf: skip_slave_start|handover.conf|restore into",
 	},
 	{

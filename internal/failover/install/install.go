@@ -4,7 +4,7 @@
 //
 // Run collects facts, decides without I/O, and looks for all obstacles before its first change. It keeps no state
 // besides its files, so it can be repeated. It never changes an option file that exists, because people may have
-// edited it. The only exception is the file with the source's options, if the caller gives new ones.
+// edited it. The only exceptions are in copy.go, for the source's options.
 //
 // MariaDB persists no variables, so its files must make it start read-only, and wait for semi-sync. That would block
 // a server that kingbus does not manage. So these settings wait in a file that the server ignores, until a later run.
@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/base/setupnote"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/prepare"
@@ -32,8 +33,6 @@ const (
 	addedFile   = prefix + "-added%s.cnf"
 	startFile   = prefix + "-start.cnf"
 	pendingFile = prefix + "-start.pending"
-	sourceFile  = prefix + "-source.cnf"
-	newSource   = sourceFile + ".new"
 )
 
 // Config says what Run may do.
@@ -171,6 +170,7 @@ const Leftovers = "On each database machine, you can now remove these parts of `
 	"  - /etc/systemd/system/UNIT.service.d/" + handoverFile + "; then run `systemctl daemon-reload`\n" +
 	"  - the lines " + relayLog + " and max_connect_errors in " + prefix + "*.cnf\n" +
 	"  - " + mysqlctl.ClusterCAFile + ", unless SHOW REPLICA STATUS still names it\n" +
+	"  - " + setupnote.Dir + "/server-UNIT.json\n" +
 	"  - with MariaDB, the lines rpl_semi_sync_master_*, skip_slave_start and init_slave in " + startFile + ",\n" +
 	"    and on the source also read_only\n" +
 	"Keep the other lines and the certificate, because replication and applications rely on them."

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,8 +50,9 @@ func TestRun(t *testing.T) {
 			fails := func(cfg Config, want string) {
 				t.Helper()
 				_, err := Run(t.Context(), cfg)
-				left, _ := filepath.Glob(root + "/d/" + prefix + "*")
-				if err == nil || !strings.Contains(err.Error(), want) || left != nil {
+				left, _ := filepath.Glob(root + "/d/*kingbus*")
+				left = slices.DeleteFunc(left, func(path string) bool { return filepath.Ext(path) == ".pem" })
+				if err == nil || !strings.Contains(err.Error(), want) || len(left) > 0 {
 					t.Fatalf("got %v with the files %v, want %q", err, left, want)
 				}
 			}
@@ -62,14 +64,14 @@ func TestRun(t *testing.T) {
 			if err := os.Mkdir(root+"/d", 0o755); err != nil {
 				t.Fatal(err)
 			}
-			fails(cfg, root+"/my.cnf:5 overrides wait_timeout")
+			fails(cfg, root+`/my.cnf:5 contradicts the source, which has wait_timeout = "77"`)
 
 			configure("!includedir " + root + "/d")
 			if !flavour.MariaDB() {
 				if err := server.Exec(t.Context(), "SET PERSIST wait_timeout = 1"); err != nil {
 					t.Fatal(err)
 				}
-				fails(cfg, "mysqld-auto.cnf overrides wait_timeout of "+sourceFile+": run RESET PERSIST wait_timeout")
+				fails(cfg, `mysqld-auto.cnf contradicts the source, which has wait_timeout = "77": run RESET PERSIST`)
 				if err := server.Exec(t.Context(), "RESET PERSIST wait_timeout"); err != nil {
 					t.Fatal(err)
 				}
@@ -94,11 +96,14 @@ func TestRun(t *testing.T) {
 					t.Fatalf("got %+v, %v", r, err)
 				}
 			}
-			if f, err := machine.ReadFile(
-				root + "/d/" + sourceFile,
-			); err != nil || f.Mode != 0o640 ||
-				f.Text != cfg.Options {
+			f, err := machine.ReadFile(root + "/d/" + includedFile)
+			if err != nil || f.Mode != 0o640 || !strings.HasSuffix(f.Text, cfg.Options) {
 				t.Errorf("the source's options are %+v, %v", f, err)
+			}
+			restarting.Options = "" // the files are those of an earlier run
+			fails(restarting, "runs again with its earlier option files")
+			if text, err := os.ReadFile(root + "/my.cnf"); err != nil || strings.Contains(string(text), includedFile) {
+				t.Errorf("my.cnf is %q, %v", text, err)
 			}
 			if size, err := server.QueryValue(
 				t.Context(),

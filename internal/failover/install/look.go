@@ -37,6 +37,8 @@ type facts struct {
 	// read, because they are newer.
 	files map[string]machine.File
 	fresh map[string]bool
+	// started is zero if the server is down. copyTime is that of the newest file with the source's options.
+	started, copyTime time.Time
 	// state is nil if the server is down. noData means that its data directory is also missing or empty.
 	state  *instance.State
 	noData bool
@@ -45,8 +47,8 @@ type facts struct {
 	standing              standing
 	// stopLogin is why the handover could not log in without a node, or nil.
 	stopLogin error
-	// checked is Config.Options, and certificate is the one for a MariaDB that has none.
-	checked     portable.Checked
+	copying   copying
+	// certificate is the one for a MariaDB that has none.
 	certificate certificate
 	serverID    uint32
 	// ca is zero without a cluster. hostname is the one that the server will have.
@@ -83,7 +85,7 @@ func look(ctx context.Context, cfg Config) (f facts, err error) {
 		return f, err
 	}
 	for _, part := range []func(context.Context) error{
-		f.findDir, f.lookAtServer, f.lookAtFiles, f.lookAtCluster, f.lookAtCA,
+		f.findDir, f.lookAtServer, f.lookAtCluster, f.lookAtCA,
 	} {
 		if err := part(ctx); err != nil {
 			return f, err
@@ -164,20 +166,18 @@ func (f *facts) lookAtServer(ctx context.Context) error {
 		f.noData = errors.Is(err, fs.ErrNotExist) ||
 			err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" })
 	}
-	var err error
-	if f.Options != "" {
-		f.checked, err = portable.Check(ctx, f.Options, replica)
+	if err := f.lookAtFiles(); err != nil {
+		return err
 	}
-	return err
+	return f.lookAtCopy(ctx, replica)
 }
 
 func (f *facts) connect(ctx context.Context) (*wire.Client, error) {
 	return f.now.Connect(ctx, f.Login, f.Places)
 }
 
-func (f *facts) lookAtFiles(context.Context) error {
+func (f *facts) lookAtFiles() error {
 	// The server writes this file after it has read its options.
-	var started time.Time
 	if f.state != nil {
 		pid := f.state.Variables["pid_file"]
 		if !filepath.IsAbs(pid) {
@@ -187,13 +187,24 @@ func (f *facts) lookAtFiles(context.Context) error {
 		if err != nil {
 			return fmt.Errorf("the time of the server's start is unknown: %w: restart the server", err)
 		}
-		started = info.ModTime()
+		f.started = info.ModTime()
 	}
-	paths, _ := filepath.Glob(f.in(prefix + "*")) // the directory has no special characters, or no files of ours
-	paths = append(paths, f.keyPath(), f.certPath(), f.caPath(), f.packaged(), f.handoverPath(), f.argumentsPath())
+	paths := append(f.ourPaths(), f.keyPath(), f.certPath(), f.caPath(), f.packaged(), f.handoverPath(),
+		f.argumentsPath())
 	if f.Node != nil {
 		paths = append(paths, f.Node.Settings)
 	}
+	return f.readFiles(paths...)
+}
+
+// ourPaths returns those of our files in the included directories. Some may be missing.
+func (f *facts) ourPaths() []string {
+	paths, _ := filepath.Glob(f.in(prefix + "*")) // the directory has no special characters, or no files of ours
+	first, included, _ := f.copyPaths()
+	return append(paths, first, included)
+}
+
+func (f *facts) readFiles(paths ...string) error {
 	for _, path := range paths {
 		info, err := os.Stat(path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -202,9 +213,19 @@ func (f *facts) lookAtFiles(context.Context) error {
 		if f.files[path], err = machine.ReadFile(path); err != nil {
 			return err
 		}
-		f.fresh[path] = info.ModTime().After(started)
+		f.fresh[path] = info.ModTime().After(f.started)
+		if isCopy(path) && info.ModTime().After(f.copyTime) {
+			f.copyTime = info.ModTime()
+		}
 	}
 	return nil
+}
+
+func (f *facts) port() string {
+	if f.state != nil {
+		return f.state.Variables["port"]
+	}
+	return f.now.Get("port")
 }
 
 // lookAtCluster finds the server as the handover does: by an address of this machine.
@@ -223,13 +244,9 @@ func (f *facts) lookAtCluster(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("ask the cluster about this server: %w", err)
 	}
-	port := f.now.Get("port")
-	if f.state != nil {
-		port = f.state.Variables["port"]
-	}
 	isLocal := func(address string) bool {
 		host, at, err := net.SplitHostPort(address)
-		return err == nil && at == port && lookup.IsOwn(ctx, host)
+		return err == nil && at == f.port() && lookup.IsOwn(ctx, host)
 	}
 	local := 0
 	for _, l := range servers {

@@ -36,9 +36,9 @@ type Replica struct {
 
 // Checked is an option file with which a replica can start.
 type Checked struct {
-	// Text is the file without a byte order mark or CR. Masked has a comment in place of each secret.
-	Text, Masked string
-	Warnings     []string
+	// Text is the file without a byte order mark or CR.
+	Text     string
+	Warnings []string
 }
 
 // check is one run of Check.
@@ -70,28 +70,26 @@ func Check(ctx context.Context, text string, r Replica) (Checked, error) {
 	}
 	c.PluginDir = cmp.Or(r.PluginDir, state.Variables["plugin_dir"], server.Defaults["plugin_dir"])
 	c.Warnings = lacking(c.Text, lines, server)
-	masked := strings.Split(c.Text, "\n")
-	for i, line := range masked {
+	harmless := strings.Split(c.Text, "\n") // the binary gets no line that is refused, and no secret
+	for i, line := range harmless {
 		if library, is := strings.CutPrefix(line, needsLibrary); is {
 			c.plugin(i+1, library)
 		}
 	}
-	harmless := slices.Clone(masked) // the binary gets no line that is refused, and no secret
 	for _, l := range lines {
 		o, found := server.Resolve(l), len(c.obstacles)
 		secret := sysvar.IsSecret(o.Variable, o.Value)
-		if secret {
-			masked[l.Number-1] = "# " + l.Name + " has a secret, which is not shown"
-		}
 		c.option(o, secret)
-		if secret || len(c.obstacles) > found {
+		switch {
+		case len(c.obstacles) > found:
 			harmless[l.Number-1] = ""
-		} else {
+		case secret:
+			harmless[l.Number-1] = l.Name + " ="
+		default:
 			c.given[o.Variable] = o
 		}
 	}
-	c.Masked = strings.Join(masked, "\n")
-	help, err := c.validate(ctx, strings.Join(harmless, "\n"))
+	help, err := c.validate(ctx, server, strings.Join(harmless, "\n"))
 	switch {
 	case err != nil, r.Replaced:
 	case r.Conn == nil:
@@ -117,7 +115,7 @@ func parse(text string) ([]optionfile.Line, error) {
 		case len(line) >= maxLine,
 			strings.ContainsFunc(line, func(r rune) bool { return r != '\t' && unicode.IsControl(r) }):
 			return nil, fmt.Errorf("line %d of the options is too long for a server, or has a control character", i+1)
-		case strings.HasPrefix(line, "!"), strings.HasPrefix(line, "[") && !strings.EqualFold(line, "[mysqld]"):
+		case strings.IndexAny(line, "!?") == 0, strings.HasPrefix(line, "[") && !strings.EqualFold(line, "[mysqld]"):
 			return nil, fmt.Errorf("line %d of the options includes a file or begins another group: put all options "+
 				"under [mysqld]", i+1)
 		}
@@ -197,9 +195,9 @@ func (c *check) plugin(line int, plugin string) {
 	}
 }
 
-// validate lets the binary read the options, and returns its help. Unlike --validate-config, that works with MariaDB
-// too. Neither exit code shows each wrong value.
-func (c *check) validate(ctx context.Context, text string) (string, error) {
+// ask lets the binary read a text as its only option file. It returns the output, and the errors that the binary has
+// logged, because the exit code does not show each wrong value.
+func (r Replica) ask(ctx context.Context, text string, args ...string) (string, error) {
 	dir, err := os.MkdirTemp("", "kingbus-options-")
 	if err != nil {
 		return "", err
@@ -211,9 +209,10 @@ func (c *check) validate(ctx context.Context, text string) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, c.Mysqld, "--defaults-file="+file, "--datadir="+dir, "--plugin-dir="+c.PluginDir,
+	cmd := exec.CommandContext(ctx, r.Mysqld, append([]string{
+		"--defaults-file=" + file, "--datadir=" + dir, "--plugin-dir=" + r.PluginDir,
 		"--secure-file-priv=", // its default directory may be missing
-		"--verbose", "--help")
+	}, args...)...)
 	var log strings.Builder
 	cmd.Dir, cmd.Stderr = dir, &log
 	out, err := cmd.Output()
@@ -226,11 +225,21 @@ func (c *check) validate(ctx context.Context, text string) (string, error) {
 	if len(refusals) == 0 && err != nil {
 		refusals = append(refusals, fmt.Errorf("the server's binary has failed: %w: %.400s", err, log.String()))
 	}
-	if len(refusals) > 0 {
-		return "", fmt.Errorf("%w\nCorrect or remove that option, or install the source's version of the server",
-			errors.Join(refusals...))
+	return string(out), errors.Join(refusals...)
+}
+
+// validate lets the binary judge the options, and returns its help. MariaDB refuses an unknown name there. MySQL does
+// that only with --validate-config, which knows no component and no plugin of the data directory.
+func (c *check) validate(ctx context.Context, server *service.Server, text string) (string, error) {
+	out, err := c.ask(ctx, text, "--verbose", "--help")
+	if _, has := server.Defaults["validate_config"]; has && err == nil && !server.MariaDB {
+		_, err = c.ask(ctx, text, "--validate-config")
 	}
-	help := strings.ReplaceAll(string(out), "-", "_")
+	if err != nil {
+		return "", fmt.Errorf("%w\nCorrect or remove that option, or install the source's version of the server. The "+
+			"option of an installed plugin or component needs the prefix loose_", err)
+	}
+	help := strings.ReplaceAll(out, "-", "_")
 	var unknown []string
 	for name := range c.given {
 		if !strings.Contains(help, "__"+strings.TrimPrefix(name, "maximum_")) {

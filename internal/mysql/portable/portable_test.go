@@ -112,7 +112,7 @@ innodb_io_capacity = 333
 // TestRealServers gives a replica the options of a source, and compares both.
 func TestRealServers(t *testing.T) {
 	for flavour, more := range map[mysqltest.Flavour]string{
-		mysqltest.MySQL84: "plugin-load-add = auth_socket.so\n",
+		mysqltest.MySQL84: "plugin-load-add = auth_socket.so\npassword_history = 5\nloose-Long_Query_Time = 2\n",
 		mysqltest.MariaDB118: "plugin-load-add = auth_ed25519\ncharacter-set-client-handshake = FALSE\n" +
 			"character_set_collations = utf8mb4=utf8mb4_general_ci\n",
 	} {
@@ -146,11 +146,11 @@ func TestRealServers(t *testing.T) {
 			replica := Replica{Conn: connect(t, db), Mysqld: mysqld}
 			refusals(t, replica, text)
 			checked, err := Check(t.Context(), "\ufeff"+strings.ReplaceAll(text, "\n", "\r\n"), replica)
-			if err != nil || strings.Contains(checked.Masked, "hidden") {
-				t.Fatal(checked.Masked, err)
+			if err != nil {
+				t.Fatal(err)
 			}
 			contains(t, strings.Join(checked.Warnings, "\n"), "from_another_version")
-			restartWith(t, db, checked.Text)
+			restartWith(t, db, needed(t, replica, checked.Text))
 			got := stateOf(t, db)
 			for _, name := range slices.Sorted(maps.Keys(source.Variables)) {
 				want := source.Variables[name]
@@ -166,6 +166,34 @@ func TestRealServers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// needed returns those lines of a text that a server without options of its own needs.
+func needed(t *testing.T, r Replica, text string) string {
+	s, err := service.New(t.Context(), service.Command{Binary: r.Mysqld})
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines, _ := parse(text)
+	var all []service.Option
+	for _, l := range lines {
+		all = append(all, s.Resolve(l))
+	}
+	r.PluginDir = s.Defaults["plugin_dir"]
+	fit, err := r.Fit(t.Context(), s, all, nil, all)
+	if err != nil || fit.Conflicts != nil {
+		t.Fatal(fit.Conflicts, err)
+	}
+	kept := "[mysqld]\n"
+	for _, o := range fit.First {
+		kept += strings.Split(text, "\n")[o.Number-1] + "\n"
+	}
+	for _, name := range []string{"collation_server", "sql_mode", "wait_timeout", "max_connections", "long_query"} {
+		if strings.Contains(strings.ToLower(kept), name) {
+			t.Errorf("%s does not differ, but is in:\n%s", name, kept)
+		}
+	}
+	return kept
 }
 
 // refusals edits a good file.
@@ -188,6 +216,11 @@ func refusals(t *testing.T, r Replica, text string) {
 		"skip_grant_tables must not", "sync_binlog must not", "log_bin must not", "absent.so", "gone.so",
 		"semisync_master.so", "/nonexistent", "Mars/Base", "innodb_page_size is", "RocksDB")
 	refused(text+"\nloose_sql_mode=WRONG", "WRONG")
+	refused(text+"\nlong_querry_time = 2", "long_querry_time")
+	if !r.Conn.MariaDB() {
+		refused(text+"\ntime_zone = +01:00", "time_zone=")
+		refused(text+"\nLONG_QUERY_TIME = 2", "LONG_QUERY_TIME")
+	}
 	r.Replaced = true
 	if _, err := Check(t.Context(), text+"\ndefault_time_zone=Europe/Berlin\nlower_case_table_names=1", r); err != nil {
 		t.Error(err)

@@ -65,7 +65,16 @@ func Read(ctx context.Context, c instance.Conn, mysqld string, withSecrets bool)
 	if err != nil {
 		return out, err
 	}
-	s.start, s.defaults = options.All, server.Defaults
+	// If a script has added options at the start, the command line has them.
+	s.start = slices.DeleteFunc(options.All, func(o service.Option) bool { return o.File == server.Binary })
+	s.defaults = server.Defaults
+	for _, o := range s.start {
+		if o.File == service.Unfound && sysvar.NeverCopied(o.Variable) == "" {
+			return out, fmt.Errorf("the copy would be incomplete: `%s --print-defaults` shows the option %.100q, but "+
+				"kingbus finds no line for it. Move that line into the group [mysqld] of a file that my.cnf includes "+
+				"with !include or !includedir, and repeat the command", server.Binary, o.Name)
+		}
+	}
 	if s.assigned, err = instance.ReadChanged(ctx, c, true); err != nil {
 		return out, fmt.Errorf("ask the server which variables were changed: %w", err)
 	}
@@ -133,6 +142,8 @@ func (s source) options(withSecrets bool) sysvar.Options {
 		}
 		switch reason := sysvar.NeverCopied(o.Variable); {
 		case o.Persisted, !optionName.MatchString(name), slices.ContainsFunc(out.Lines, replaces):
+		case reason == "" && o.Variable != strings.ToLower(o.Variable):
+			out.Warnings = append(out.Warnings, o.Place()+" is left out, because MySQL ignores a name with capitals")
 		case o.Variable == "plugin_load": // it would also empty the list of the replica
 			loaded = pluginsOf(o.Value)
 		case o.Variable == "plugin_load_add":
