@@ -47,6 +47,7 @@ func TestPlannedWork(t *testing.T) {
 			}
 			x.longStatements()
 			x.readingWrite()
+			x.stalledClient()
 			if need.More(t, false, true) {
 				x.longRead()
 				x.faultyNodes()
@@ -288,13 +289,35 @@ func (x *planned) readingWrite() {
 	}
 }
 
-// longRead does not prevent a switchover.
+// stalledClient: a driver that stalls after its COMMIT cancels the switchover, and can still restore autocommit.
+func (x *planned) stalledClient() {
+	t, n := x.t, x.c.Nodes["n1"]
+	c, err := wire.Dial(t.Context(), rig.RepeaterLogin(n.PrimaryListen, true))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	run := func(statements ...string) {
+		for _, s := range statements {
+			if _, err := c.Exec(t.Context(), s); err != nil {
+				t.Fatalf("%s: %v", s, err)
+			}
+		}
+	}
+	const off, on = "SET autocommit=0", "SET autocommit=1"
+	run(off, on, off, "INSERT INTO locked VALUES ('')", "COMMIT")
+	rig.Wants(t, x.switchWhileReady(n), "clean-up after it has not finished in time", "the source was not changed")
+	run(on)
+}
+
+// longRead does not prevent a switchover, which records that it has cut it off.
 func (x *planned) longRead() {
 	n := x.c.Nodes["n1"]
 	result := x.begin(n, "skip-verify", "/* a report */ SELECT SLEEP(600)")
 	x.awaitRunning(1)
 	x.switchOver(n)
 	<-result
+	awaitEvents(x.t, n, "connections_cut", "1 connection of an application was cut at n1")
 }
 
 // faultyNodes: a switchover goes on without a node that stays silent, and the ports forward again after the leader's
