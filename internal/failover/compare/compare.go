@@ -170,26 +170,32 @@ func (r *run) list(ctx context.Context) (tables []table, err error) {
 	}
 	for _, name := range names {
 		if _, known := slices.BinarySearchFunc(before, name, order); !known {
-			tables = append(tables, table{Table: Table{TableName: name}})
+			why := cmp.Or(r.servers[source].unreadable[name.Schema], r.servers[replica].unreadable[name.Schema])
+			tables = append(tables, table{Table: Table{TableName: name}, doubt: why})
 		}
 	}
 	return tables, err
 }
 
 // tables lists all tables except views, and those of the server's own schemas. These have rows that each server
-// writes for itself, such as statistics and the times of password changes.
+// writes for itself, such as statistics and the times of password changes. A schema that cannot be listed
+// counts as one table with the name "*".
 func (s *session) tables(ctx context.Context) (names []lexer.TableName, err error) {
 	schemas, err := instance.Column(ctx, s.plain, "SELECT schema_name FROM information_schema.schemata")
 	if err != nil {
 		return nil, err
 	}
 	for _, schema := range schemas {
-		if strings.Contains(instance.SystemSchemas, instance.Literal(schema)) {
+		if strings.Contains(instance.SystemSchemas, instance.Literal(schema)) || schema == lostAndFound {
 			continue
 		}
 		res, err := s.plain.Query(ctx, "SHOW FULL TABLES FROM "+lexer.QuoteName(schema))
 		switch {
 		case wire.IsCode(err, erUnknownDatabase): // it was dropped meanwhile
+			continue
+		case wire.IsCode(err, erCantReadDir):
+			s.unreadable[schema] = fmt.Sprintf("the %s cannot list its tables: %v", s.role(), err)
+			names = append(names, lexer.TableName{Schema: schema, Table: "*"})
 			continue
 		case err != nil:
 			return nil, err
@@ -210,6 +216,9 @@ func (r *run) compare(ctx context.Context, tables []table) error {
 	}
 	for i := range tables {
 		t := &tables[i]
+		if t.doubt != "" { // its schema is unreadable
+			continue
+		}
 		t.progress = fmt.Sprintf("comparing %s (table %d of %d)", ShortName(t.TableName), i+1, len(tables))
 		r.replaced[t.TableName] = false
 		if err := t.note(r.walk(ctx, t)); err != nil {

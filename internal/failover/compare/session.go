@@ -21,7 +21,10 @@ const (
 var roles = [2]string{"source", "replica"}
 
 const (
+	erCantReadDir     = 1018
 	erUnknownDatabase = 1049
+	// lostAndFound is how a MariaDB shows that directory of the file system. No real schema can have this name.
+	lostAndFound = "#mysql50#lost+found"
 	// statementLimit also limits how long a statement keeps DDL waiting, or a writer of a MyISAM table.
 	statementLimit = 2 * time.Second
 )
@@ -39,6 +42,8 @@ type session struct {
 	plain instance.Conn
 	side  int
 	state instance.State // at the beginning
+	// unreadable says why the tables of a schema cannot be listed.
+	unreadable map[string]string
 	// identities is set by run.noteRenames.
 	identities identities
 	// busy is the time in Query for which run.rest has not paused yet. latency is that of the fastest query.
@@ -59,6 +64,7 @@ func (b bounded) Query(ctx context.Context, sql string) (*wire.Result, error) {
 
 func openSession(ctx context.Context, c instance.Conn, side int, wait time.Duration) (s *session, err error) {
 	s = &session{plain: bounded{c, max(wait, time.Minute)}, side: side, latency: statementLimit}
+	s.unreadable = map[string]string{}
 	s.state, err = instance.Read(ctx, s.plain, instance.Settings|instance.Privileges|instance.Channels)
 	if err != nil {
 		return nil, err

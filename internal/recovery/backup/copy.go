@@ -197,6 +197,10 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 		return err
 	}
 	run.Args = append(run.Args, tls...)
+	// Only root can read that directory of the file system. The option might also match a database of that name.
+	if dir := d.state.Variables["datadir"]; hasFile(dir, "lost+found") && !hasFile(dir, "lost@002bfound") {
+		run.Args = append(run.Args, "--databases-exclude=lost+found")
+	}
 	limit, err := scratch.RaiseOpenFiles()
 	if err = cmp.Or(err, judgeOpenFiles(d.files.Tablespaces, limit)); err != nil {
 		return fmt.Errorf("%s: %w", d.Name, err)

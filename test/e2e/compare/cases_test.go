@@ -3,6 +3,7 @@ package compare
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -179,6 +180,14 @@ func doubts(t *testing.T, s *site) {
 		s.plant(t, "UPDATE d.v SET n = 1")
 		s.compare(t, 4, "r1").want(t, 4, "k=1: differs in n\n")
 		s.write(t, "DROP TABLE d.v")
+
+		closed := filepath.Join(s.replica.DataDir, "lost+found")
+		must(t, os.Mkdir(closed, 0))
+		s.compare(t, 0, "r1", "--max-load=100%")
+		must(t, os.Rename(closed, filepath.Join(s.replica.DataDir, "closed")))
+		s.compare(t, 8, "r1").want(t, 8, "unverified  closed.`*`: the replica cannot list", "1 table equal")
+		s.compare(t, 0, "r1", "--exclude=closed.*")
+		must(t, os.Remove(filepath.Join(s.replica.DataDir, "closed")))
 	}
 
 	locker, err := s.source.Session(t.Context())

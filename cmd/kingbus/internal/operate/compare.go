@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -80,7 +82,7 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
   kingbus server compare r1 --user dba --table 'shop.*' --exclude shop.sessions`,
 		Args: cobra.MaximumNArgs(1),
 	}
-	r := &comparing{p: p, cfg: compare.Config{Wait: compare.DefaultWait}}
+	r := &comparing{p: p, cfg: compare.Config{Wait: compare.DefaultWait, MaxLoad: defaultMaxLoad}}
 	flags := cmd.Flags()
 	flags.StringVar(&r.login.User, "user", cli.BackupUser, "account at both servers")
 	flags.StringVar(&r.passwordFile, "password-file", "",
@@ -90,7 +92,7 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 	flags.StringArrayVar(&r.tables, "table", nil,
 		"compare only these tables: `SCHEMA.TABLE` or TABLE, with * and ? as wildcards; can be repeated")
 	flags.StringArrayVar(&r.exclude, "exclude", nil, "leave out these tables: `SCHEMA.TABLE`, as for --table")
-	flags.IntVar(&r.cfg.MaxLoad, "max-load", defaultMaxLoad,
+	flags.Var((*percent)(&r.cfg.MaxLoad), "max-load",
 		"keep one connection to each server busy for at most this `PERCENT` of the time; 100 sets no limit")
 	flags.Var((*cli.DurationValue)(&r.cfg.Wait), "wait", "how long the replica may take to catch up, each time")
 	flags.BoolVar(&r.cfg.Values, "show-values", false, "also print the values that differ")
@@ -127,6 +129,21 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 		return cli.WithCode(cli.ExitUnknown, cli.ErrLogged)
 	})
 }
+
+// percent is a flag that may end with a percent sign.
+type percent int
+
+func (p *percent) Set(text string) error {
+	n, err := strconv.Atoi(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(text), "%")))
+	if err != nil {
+		return errors.New("give a whole number from 1 to 100")
+	}
+	*p = percent(n)
+	return nil
+}
+
+func (p *percent) Type() string   { return "int" }
+func (p *percent) String() string { return strconv.Itoa(int(*p)) }
 
 // setUp checks the flags, and completes r.cfg.
 func (r *comparing) setUp() error {
