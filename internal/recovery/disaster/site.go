@@ -26,9 +26,9 @@ type Site struct {
 
 // SiteOf describes the site of a lost cluster. host and port name the new source, unless host is "".
 func SiteOf(lost meta.Settings, host string, port uint16) Site {
+	former, _ := follow.Decode(lost.Values[follow.Key]) // the result is only advice
 	if host == "" {
-		source, _ := follow.Decode(lost.Values[follow.Key]) // the result is only advice
-		host, port = source.Host, source.Port
+		host, port = former.Host, former.Port
 	}
 	site := Site{Source: mysqlctl.Server{Host: host, Port: port}}
 	for _, s := range roster.Read(lost).Managed() {
@@ -38,6 +38,11 @@ func SiteOf(lost meta.Settings, host string, port uint16) Site {
 		} else {
 			site.Replicas = append(site.Replicas, s)
 		}
+	}
+	if site.Source.Name == "" { // a machine with a new name has taken the place of the former source
+		site.Replicas = slices.DeleteFunc(site.Replicas, func(s mysqlctl.Server) bool {
+			return s.Host == former.Host && s.Port == former.Port
+		})
 	}
 	for _, key := range slices.Sorted(maps.Keys(lost.Values)) {
 		name, is := strings.CutPrefix(key, account.KeyPrefix)

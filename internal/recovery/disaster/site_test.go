@@ -22,7 +22,7 @@ func TestSite(t *testing.T) {
 		s := mysqlctl.Server{Name: name, Host: name, Port: 3306, User: "admin", Password: "older"}
 		lost.Values[roster.ServerPrefix+name] = meta.Encode(s)
 	}
-	for source, replica := range map[string]string{"": "db1", "db1": "r1"} {
+	for source, replica := range map[string]string{"": "db1", "db1": "r1", "new": "db1"} {
 		site := SiteOf(lost, source, 3306)
 		if len(site.Replicas) != 1 || site.Replicas[0].Name != replica ||
 			!slices.Equal(site.Accounts, []string{"cdc@%"}) {

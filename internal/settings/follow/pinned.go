@@ -58,11 +58,18 @@ func (e *KeyError) Command(server string) string {
 	return "kingbus server change " + input.Shell(server) + " --accept-key " + cmp.Or(e.Shown, "''")
 }
 
+// LostOptions is the first advice for a server that no longer offers TLS. It may also have lost read_only.
+const LostOptions = "may no longer read its option files: `kingbus server install --dry-run` on its machine shows that"
+
 // Advise adds the next step to a *KeyError. server is that of KeyError.Command.
 func Advise(err error, server string) error {
 	if key := (*KeyError)(nil); errors.As(err, &key) {
-		return fmt.Errorf("%w, so kingbus did not send the password. If the change was on purpose, run `%s`",
-			err, key.Command(server))
+		first := ""
+		if key.Shown == "" {
+			first = " It " + LostOptions + "."
+		}
+		return fmt.Errorf("%w, so kingbus did not send the password.%s If the change was on purpose, run `%s`",
+			err, first, key.Command(server))
 	}
 	return err
 }

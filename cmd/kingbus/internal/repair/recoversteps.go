@@ -167,13 +167,11 @@ func (s siteSteps) prepare(replicas []mysqlctl.Server, flags ...string) string {
 
 func (s siteSteps) rebuildReplicas() {
 	const backup = "--backup-password-file backup.pw"
-	var addresses []string
 	if s.maria { // its settings that block writes need a cluster that manages it
 		s.add("Prepare the source. DBA is your administrator", s.here, s.prepare(nil, backup))
 		s.add("Complete its settings", s.source.Host, "kingbus server install --restart")
 	}
 	for _, r := range s.replicas {
-		addresses = append(addresses, shortAddress(r))
 		install := "kingbus server options --all --show-secrets | ssh " + input.Shell(r.Host) +
 			" kingbus server install --options - --bind-address 0.0.0.0"
 		if s.maria {
@@ -189,10 +187,9 @@ func (s siteSteps) rebuildReplicas() {
 				`GRANT ALL ON *.* TO DBA WITH GRANT OPTION"`)
 	}
 	s.add("Prepare the servers. DBA is your administrator", s.here, s.prepare(s.replicas, backup))
-	from := strings.Join(append(addresses, shortAddress(s.source)), ",")
 	var commands []string
 	for i, server := range append([]mysqlctl.Server{s.source}, s.replicas...) {
-		schedule := "kingbus backup schedule --compare --from " + input.Shell(from)
+		schedule := "kingbus backup schedule --compare"
 		if i == len(s.replicas) {
 			schedule += " --now"
 		}

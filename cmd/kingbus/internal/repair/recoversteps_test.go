@@ -8,7 +8,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 )
 
-// TestScheduleStep: a backup finds its servers by their addresses, and does not know their names.
+// TestScheduleStep: ssh needs the host of a server, and not its name. The timers name no servers.
 func TestScheduleStep(t *testing.T) {
 	var got []string
 	siteSteps{
@@ -18,8 +18,8 @@ func TestScheduleStep(t *testing.T) {
 		add:      func(_, _ string, commands ...string) { got = commands },
 	}.rebuildReplicas()
 	if want := []string{
-		"kingbus backup schedule --compare --from r1:3310,db1 --password-file backup.pw",
-		"ssh r1 kingbus backup schedule --compare --from r1:3310,db1 --now --password-file - < backup.pw",
+		"kingbus backup schedule --compare --password-file backup.pw",
+		"ssh r1 kingbus backup schedule --compare --now --password-file - < backup.pw",
 	}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -69,6 +69,12 @@ func (u *Upload) rivals(ctx context.Context, own string, since time.Time) (made 
 	}
 	mine, claimed := all[u.ID][own]
 	now := all[u.ID].unfinished(u.ID).Written // by the clock of the store
+	overtaken := ""                           // the machine of a claim has probably died if a later backup is finished
+	for id, d := range all {
+		if _, finished := d[manifestName]; finished {
+			overtaken = max(overtaken, id)
+		}
+	}
 	for id, d := range all {
 		claim, found := d.claim(own)
 		if !found || id < since.UTC().Format(idTime) {
@@ -82,6 +88,7 @@ func (u *Upload) rivals(ctx context.Context, own string, since time.Time) (made 
 			continue
 		}
 		earlier := !claimed || cmp.Or(claim.Written.Compare(mine.Written), cmp.Compare(id, u.ID)) < 0
+		earlier = earlier && id > overtaken
 		if other := d.unfinished(id); earlier && !other.Cancelled && now.Sub(other.Written) < claimLasts {
 			ahead = max(ahead, id)
 		}

@@ -61,6 +61,25 @@ func (m timer) run(t *testing.T, dir string) bool {
 	return true
 }
 
+// TestOvertaken: a machine has died, and somebody has made a backup by hand since. Nobody waits for the first one.
+func TestOvertaken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := claimed(t, true)
+		begin := func() *Upload {
+			time.Sleep(time.Minute)
+			u := must(open(virtualFolder{store.Folder(dir), dir}, nil).Begin(t.Context(), true))
+			u.Close()
+			return u
+		}
+		turn := Turn{Machine: "a", Within: 30 * time.Minute, Waiting: func(id string) { t.Fatalf("waits for %s", id) }}
+		must(begin().AwaitTurn(t.Context(), turn))
+		made := Manifest{History: 1, Position: binlog.Position{File: fileOf(1), Pos: 4}, Committed: time.Now()}
+		must(begin().Put(t.Context(), t.TempDir(), made, Details{}, nil))
+		turn.Machine = "b"
+		must(begin().AwaitTurn(t.Context(), turn))
+	})
+}
+
 func TestTurns(t *testing.T) {
 	const soon = time.Millisecond // no two machines act at the same virtual time
 	second := timer{machine: "b", begins: time.Minute + soon}
