@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/admin/api"
 	"kingbus/internal/base/keys"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
@@ -26,8 +27,9 @@ func TestLife(t *testing.T) {
 			l := &life{site: newSite(t, startServer(t, flavour, "db1"), startServer(t, flavour, "db2"))}
 			l.db1, l.db2, l.work = l.servers[0], l.servers[1], mysqltest.OpenDir(t)
 			l.setUp()
+			l.backUp(flavour)
 			l.rotate()
-			l.backUpAndRestore(flavour)
+			l.addRestored(flavour)
 			l.failOver()
 			l.leave()
 			l.search()
@@ -103,14 +105,52 @@ func (l *life) rotate() {
 	}
 }
 
-func (l *life) backUpAndRestore(flavour mysqltest.Flavour) {
-	mysqld := "--mysqld=" + mysqltest.Installed(l.T, flavour)
-	l.printed.WriteString(l.onArchive("backup", "create", "--from", l.db1.Addr(), "--password-file",
-		l.path("backup.pw"), mysqld, "--work-dir", l.work))
+// backUp names no server, so the command takes those of the cluster.
+func (l *life) backUp(flavour mysqltest.Flavour) {
+	if flavour.MariaDB() { // as on a file system of its own
+		for _, db := range l.servers {
+			l.must(os.Mkdir(filepath.Join(db.DataDir, "lost+found"), 0))
+		}
+	}
+	create := []string{"backup", "create", "--password-file", l.path("backup.pw")}
+	l.awaitArchive()
+	l.printed.WriteString(l.onArchive(append(create, "--dry-run", "--and-compare", "--strict")...))
+	wrong := append([]string{"backup", "create", "--dry-run", "--password-file", l.path("dba.pw")}, l.archive...)
+	if out, err := rig.Command(l.Context(), l.T, wrong...).CombinedOutput(); err == nil {
+		l.Errorf("the dry run has accepted a wrong password:\n%s", out)
+	}
+	l.printed.WriteString(l.onArchive(append(create, "--mysqld", mysqltest.Installed(l.T, flavour), "--work-dir",
+		l.work)...))
+}
+
+// addRestored makes a replica from the backup, which has the passwords from before the rotation.
+func (l *life) addRestored(flavour mysqltest.Flavour) {
 	rig.Execute(l.T, l.db1, "INSERT INTO d.t VALUES ('"+canary+"')")
 	rig.AwaitValue(l.T, l.db2, "SELECT COUNT(*) FROM d.t", "1")
 	l.awaitArchive()
-	l.printed.WriteString(l.onArchive("restore", "into", filepath.Join(l.work, "restored"), "--to", "latest", mysqld))
+	restored := &mysqltest.Instance{DataDir: filepath.Join(l.work, "restored"), ServerID: 1 << 30}
+	l.printed.WriteString(l.onArchive("restore", "into", restored.DataDir, "--to", "latest", "--replica", "--mysqld",
+		mysqltest.Installed(l.T, flavour)))
+	o := serverOptions(flavour, "db3")
+	o.Copy = restored
+	db3 := mysqltest.Start(l.T, o)
+	l.run(l.asDBA("server", "prepare", "db3="+db3.Addr(), "--priority", "db3=never")...)
+	l.servers = append(l.servers, db3)
+	l.learnChannel(db3)
+
+	// The node's reads.pw still has the first password, which must not come back.
+	l.run(append(l.prepare(), "--reset-passwords")...)
+	all, err := api.OpReadPasswords.Call(l.Context(), l.node.API(), api.None{})
+	l.must(err)
+	for _, db := range l.servers {
+		for user, r := range all.Rotated {
+			session, err := db.SessionAs(l.Context(), mysqltest.User{Name: user, Password: r.Current})
+			if err != nil {
+				l.Fatalf("%s at %s: %v", user, db.Name, err)
+			}
+			l.must(session.Close())
+		}
+	}
 }
 
 func (l *life) failOver() {

@@ -96,8 +96,7 @@ var (
 	}, plainMaria...)
 )
 
-// startServer starts a server with an administrator. db1 is the source.
-func startServer(t *testing.T, flavour mysqltest.Flavour, name string) *mysqltest.Instance {
+func serverOptions(flavour mysqltest.Flavour, name string) mysqltest.Options {
 	o := mysqltest.Options{Name: name, Flavour: flavour, Persist: true, Own: true, Args: append([]string{
 		"--performance-schema-max-stage-classes=300", "--innodb-redo-log-capacity=8M",
 	}, logEverything...)}
@@ -108,7 +107,12 @@ func startServer(t *testing.T, flavour mysqltest.Flavour, name string) *mysqltes
 			o.Args = plainMaria
 		}
 	}
-	db := mysqltest.Start(t, o)
+	return o
+}
+
+// startServer starts a server with an administrator. db1 is the source.
+func startServer(t *testing.T, flavour mysqltest.Flavour, name string) *mysqltest.Instance {
+	db := mysqltest.Start(t, serverOptions(flavour, name))
 	mysqltest.Readable(t, db)
 	rig.Execute(t, db, "SET sql_log_bin = 0; "+createDBA+
 		"; CREATE DATABASE d; CREATE TABLE d.t (a CHAR(40) PRIMARY KEY)")
