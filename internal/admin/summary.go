@@ -75,6 +75,9 @@ func situationOf(st api.Status, events []journal.Event) verdict.Situation {
 	if st.Source.State != source.StateWaiting && !st.Source.Connected { // otherwise, the error is an old one
 		s.LinkError = st.Source.Error
 	}
+	if st.Port != nil {
+		s.Unaccepted = st.Port.Unaccepted
+	}
 	if semi := semiSyncOf(st.Source); semi != nil {
 		s.Deferred = semi.State == semisync.StateDeferred && semi.Enabled
 		if semi.Enabled && semi.State == semisync.StateWaiting {

@@ -24,6 +24,7 @@ var cutCauses = map[Reason]string{
 	NoSource:          "the source was being changed, as in a switchover or a failover",
 	NoMajority:        "the node had no contact with a majority of the nodes",
 	SourceUntrusted:   "the source has not shown its pinned key",
+	SourceUnaccepted:  "the cluster has not accepted the server at the address of the source",
 	ResponsesHeld:     "the node could not verify that kingbus has the commits of the source",
 	SourceUnreachable: "the source has ended their sessions, or the network has failed",
 }

@@ -31,8 +31,8 @@ type Config struct {
 	Log *slog.Logger
 	// Login logs in to a target from this machine, and ends the connection: see logins.
 	Login func(ctx context.Context, target string) error
-	// Opening reports whether a target is read-only, and kingbus is about to make it writable. Its error means that
-	// the target is down. Optional.
+	// Opening reports whether new connections must wait for a target, as for one that kingbus is about to make
+	// writable. Its error means that the target is down. Optional.
 	Opening func(ctx context.Context, target string) (bool, error)
 	// NoTarget returns why there is no target. It must not wait. Optional.
 	NoTarget func() Reason

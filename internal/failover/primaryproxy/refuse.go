@@ -15,6 +15,7 @@ const (
 	NoMajority         Reason = "no_majority"
 	SourceUnreachable  Reason = "source_unreachable"
 	SourceUntrusted    Reason = "source_untrusted"
+	SourceUnaccepted   Reason = "source_unaccepted"
 	SourceFull         Reason = "source_full"
 	NoLocalPort        Reason = "no_local_port"
 	ResponsesHeld      Reason = "responses_held"
@@ -27,8 +28,8 @@ const (
 // Reasons returns all reasons.
 func Reasons() []Reason {
 	return []Reason{
-		NoSource, NoMajority, SourceUnreachable, SourceUntrusted, SourceFull, NoLocalPort, ResponsesHeld,
-		TooManyConnections, TooManyLogins, NetworkNotAllowed, Draining,
+		NoSource, NoMajority, SourceUnreachable, SourceUntrusted, SourceUnaccepted, SourceFull, NoLocalPort,
+		ResponsesHeld, TooManyConnections, TooManyLogins, NetworkNotAllowed, Draining,
 	}
 }
 
@@ -46,6 +47,8 @@ func (r Reason) asError() *wire.Error {
 		text = "this node cannot reach the source" + status
 	case SourceUntrusted:
 		text = "the source has not shown its pinned key" + status
+	case SourceUnaccepted:
+		text = "the cluster has not accepted the server at the address of the source" + status
 	case ResponsesHeld:
 		text = "the source is down, or has commits that kingbus lacks" + status
 	case Draining:

@@ -14,6 +14,8 @@ type Status struct {
 	Target  string `json:"target,omitempty"`
 	// Suspended means that the node holds its connections to Target until it has a majority again.
 	Suspended bool `json:"suspended,omitempty"`
+	// Unaccepted is why the node forwards nothing to the server at the source's address.
+	Unaccepted string `json:"unaccepted,omitempty"`
 	// Networks is the setting primary-networks. If it is missing, all clients may connect, unless Closed is set.
 	Networks string `json:"networks,omitempty"`
 	// Closed means that the port admits nobody, because it needs primary-networks.
@@ -66,7 +68,7 @@ func (c *counts) hold(took time.Duration, err error) {
 	}
 }
 
-// Status returns the status, without Address, Networks and Closed.
+// Status returns the status, without Address, Unaccepted, Networks and Closed.
 func (f *Forwarder) Status() Status {
 	c := &f.counts
 	s := Status{

@@ -23,6 +23,8 @@ type Situation struct {
 	// NoSource means that no source is configured. Old means that the node is older than 0.4.0, and has
 	// only Facts.Linked and Facts.Guarantee.
 	NoSource, Old bool
+	// Unaccepted is why the node's primary-listen forwards nothing to the source, or "".
+	Unaccepted string
 	// Leaderless is nil while the node knows a leader.
 	Leaderless *Leaderless
 	// Full names the voters without disk space, if the cluster stores nothing because of them.
@@ -141,6 +143,10 @@ func verdictIn(f Facts, s Situation) Verdict {
 	v := Of(f)
 	v.Failover = unchecked(v.Failover)
 	v.Writes = writesIn(v, f, s)
+	if s.Unaccepted != "" && !f.Linked && !f.Switching {
+		v.Writes.Code = WritesBlocked
+		v.Writes.Text = "primary-listen is closed, because " + s.Unaccepted + "; " + v.Writes.Text
+	}
 	if f.Linked && f.Unseen && f.Ending == EndUnknown && v.Loss.Code == LossNothing {
 		v.Loss.Code, v.Loss.Text = LossUnknown, unseenLoss
 	}

@@ -3,6 +3,7 @@
 package ports
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -79,6 +80,7 @@ type Port struct {
 	drainer   *routing.Drainer
 
 	draining  atomic.Bool
+	seen      sightings
 	readiness *routing.Readiness
 	orphans   *orphans.Keeper
 	// cleanStart is that of orphans.Config.
@@ -134,7 +136,7 @@ func (p *Port) Serve(ctx context.Context) error { return p.forwarder.Serve(ctx, 
 
 // FollowSource keeps the target of an open port up to date, until ctx ends.
 func (p *Port) FollowSource(ctx context.Context) error {
-	f, avoided, emergency := p.forwarder, p.AvoidsLoopback(), false
+	f, avoided, emergency, last := p.forwarder, p.AvoidsLoopback(), false, ""
 	p.Router.WatchPrimary(ctx, func() {
 		avoids := p.AvoidsLoopback()
 		if avoids != avoided && p.Route.Loops(f.Status().Target) { // the sessions have the accounts of another host
@@ -144,15 +146,21 @@ func (p *Port) FollowSource(ctx context.Context) error {
 		settings := p.Fleet.Store.Now() // before the target, as Follow requires
 		began, wasEmergency := time.Now(), emergency
 		emergency = p.Emergency.Open()
+		target := p.Primary()
+		known, followed := p.Router.LastKnown(), p.Fleet.Host.Link().Followed
+		if followed || target != "" && last != "" && target != last { // the leader reports a new link a moment later
+			p.noteLink(known)
+		}
+		last = cmp.Or(target, last)
 		// An emergency ends without a majority only if it has found another writer, or a wrong key.
-		if target := p.Primary(); target != "" || wasEmergency || !p.Admission.trusted(p.Following.Load()) {
+		if target != "" || wasEmergency || !p.Admission.trusted(p.Following.Load()) || p.unaccepted(known) != "" {
 			f.Target(target)
 		} else {
-			f.Suspend(p.Router.LastKnown(), began) // at a fence, that closes the connections
+			f.Suspend(known, began) // at a fence, that closes the connections
 		}
 		p.drainer.Follow(settings)
 		p.notePort()
-		if !p.Fleet.Host.Link().Followed {
+		if !followed {
 			f.Suspect()
 		}
 	})
@@ -186,11 +194,14 @@ func (p *Port) prover(log *slog.Logger, address string) primaryproxy.Prover {
 	})
 }
 
-// Primary returns the address of the server that accepts writes, or "": see routing.Router.
+// Primary returns the address of the server that accepts writes, or "": see routing.Router and unaccepted.
 func (p *Port) Primary() string {
 	address, err := p.Router.Primary()
 	if err != nil {
 		p.Log.Error("cannot read the last switch of the source", "error", err, "next_step", uplink.SameVersion)
+	}
+	if p.unaccepted(address) != "" {
+		return ""
 	}
 	return address
 }
@@ -204,6 +215,8 @@ func (p *Port) noPrimary() primaryproxy.Reason {
 	case !p.Admission.trusted(p.Following.Load()) && p.Admission.sourceKey.Load() != nil:
 		// Without a result for the key, no leader has reached the source yet.
 		return primaryproxy.SourceUntrusted
+	case p.unaccepted(p.Router.LastKnown()) != "":
+		return primaryproxy.SourceUnaccepted
 	}
 	return primaryproxy.NoSource
 }
@@ -212,6 +225,9 @@ func (p *Port) noPrimary() primaryproxy.Reason {
 func (p *Port) opening(ctx context.Context, address string) (bool, error) {
 	if p.Emergency.Open() {
 		return false, nil
+	}
+	if wait, err := p.lookAt(ctx, address); wait || err != nil {
+		return wait, err
 	}
 	return p.Router.Opening(ctx, address)
 }
@@ -223,7 +239,7 @@ func (p *Port) Status() *primaryproxy.Status {
 	}
 	s := p.forwarder.Status()
 	s.Address, s.Networks = p.listener.Addr().String(), p.Networks.list.Load().String()
-	s.Closed = p.closed()
+	s.Closed, s.Unaccepted = p.closed(), p.unaccepted(p.Router.LastKnown())
 	return &s
 }
 

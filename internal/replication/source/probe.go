@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -56,6 +57,38 @@ func (p *Puller) Probe(ctx context.Context, first time.Duration) error {
 	}
 	_, err = makePlan(f, here, p.cfg.Start, p.cfg.maxAsk)
 	return err
+}
+
+// Stranger returns why the server at the source's address is not the one that the stream has followed, as the rest of
+// a sentence. It returns "" if nothing shows that. Its error is that of the login. Like Probe, it works on any node.
+func (p *Puller) Stranger(ctx context.Context) (why string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	var refusal *Problem
+	here := standingOf(p.cfg.Stream.Status()) // first, so that the source has all of it
+	c, err := dial(ctx, &p.cfg)
+	if errors.As(err, &refusal) && refusal.Kind == KindKey {
+		return "has not shown its pinned key", nil
+	} else if err != nil {
+		return "", err
+	}
+	defer func() { _ = c.Quit() }() // the result does not depend on it
+	f, err := factsOver(ctx, c, &p.cfg, true)
+	if err == nil && here.other(f) {
+		return "is not the one that kingbus has followed", nil
+	}
+	// The list of files can delay commits. So ask for it only if the GTIDs leave a doubt that it can settle.
+	if err == nil && (here.executed.IsEmpty() || f.maria && !f.lacks(here).IsEmpty()) {
+		f, err = factsOver(ctx, c, &p.cfg, false)
+	}
+	if err == nil {
+		f.quick = true
+		_, err = makePlan(f, here, p.cfg.Start, p.cfg.maxAsk)
+	}
+	if errors.As(err, &refusal) && (refusal.Kind == KindBehind || refusal.Kind == KindReset) {
+		return "lacks binlog that kingbus has, as after a restore or a reset", nil
+	}
+	return "", nil
 }
 
 // firstRead stops a timer when the other end has sent something.

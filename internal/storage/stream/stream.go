@@ -668,6 +668,13 @@ func (s *Stream) End() binlog.Position {
 	return end
 }
 
+// LinkedTo returns the address at which the last link began. host is "" if this cluster has had none.
+func (s *Stream) LinkedTo() (host string, port uint16) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.state.source.Host, s.state.source.Port
+}
+
 // SourceVersion returns Status.Source.Version. It costs little, however many files there are.
 func (s *Stream) SourceVersion() string {
 	s.mu.RLock()

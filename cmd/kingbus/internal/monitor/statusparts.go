@@ -23,9 +23,12 @@ import (
 func printPort(rows codedRows, s primaryproxy.Status) {
 	row, summary, fault := rows(rowDetail), rows(rowSummary), rows(rowFault)
 	state, clients := "forwards nothing now", "all networks"
-	if s.Suspended {
+	switch {
+	case s.Unaccepted != "":
+		state = "forwards nothing, because " + cli.Printable(s.Unaccepted)
+	case s.Suspended:
 		state = fmt.Sprintf("holds %d connections until this node has a majority again", s.Connections)
-	} else if s.Target != "" {
+	case s.Target != "":
 		state = fmt.Sprintf("forwards %d of at most %d connections to %s", s.Connections, s.Limit,
 			cli.Printable(s.Target))
 	}
