@@ -63,8 +63,10 @@ func (c *Case) NeededZone() string {
 	return zone
 }
 
-const optionsAdvice = "On the source's machine, `kingbus server options --all` prints its options, which " +
-	"`kingbus server install --options FILE` installs on the replica's machine"
+// optionsAdvice puts the change first, because the replica may be the server that has the right value.
+const optionsAdvice = "If you are changing an option, finish that at both servers: see docs/change-option.md. If the " +
+	"replica has never got the source's options, `kingbus server options --all` prints them on the source's machine, " +
+	"and `kingbus server install --options FILE` installs them on the replica's"
 
 // otherSettings refuses a switchover for StoringVariables, and only warns of the others. A failover sets the former,
 // so it waits only for the zone of the machine, and for a named zone that the replica lacks.

@@ -146,7 +146,10 @@ keep_files() {
 	fingerprint >before
 	adopt
 	fingerprint | diff before - >changes || true
-	! grep '^<' changes || fail "the playbook has changed these files, or has restarted these nodes"
+	# The file with the source's options is converted.
+	[ -z "$(find /mnt/r1/etc/mysql -name zz-kingbus-source.cnf)" ] || fail "r1 still reads the source's options last"
+	! grep -q '^<.*zz-kingbus-source.cnf' changes || on r1 grep -q +01:00 /etc/mysql/conf.d/00-kingbus-source.cnf
+	! grep '^<' changes | grep -v zz-kingbus-source.cnf || fail "the playbook has changed these files, or has restarted these nodes"
 	sed -n 's/^> .* /  added /p' changes
 	is_complete
 }

@@ -61,7 +61,9 @@ func (p *plan) refuseOverrides(future *service.Options) {
 			slices.Index(future.All, ssl) > slices.Index(future.All, ours) {
 			last = ssl
 		}
-		if isCopy(ours.File) || service.Same(last.Setting, ours.Setting) {
+		// The operator's certificate may replace our self-signed one.
+		replaced := last.Variable == ours.Variable && (ours.Setting == p.certPath() || ours.Setting == p.keyPath())
+		if replaced || isCopy(ours.File) || service.Same(last.Setting, ours.Setting) {
 			continue
 		}
 		what, fix := ours.Variable+" = "+ours.Setting, "remove it there"

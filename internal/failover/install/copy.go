@@ -240,8 +240,8 @@ func (p *plan) acceptsCopy() bool {
 		return true
 	}
 	for _, conflict := range c.fit.Conflicts {
-		p.refuse("%s contradicts the source, which has %s: correct or remove it. If you are changing that option, "+
-			"first give the source the new value: see docs/change-option.md", conflict.Line.Place(),
+		p.refuse("%s contradicts the source, which has %s: correct or remove that line, or leave the option out of "+
+			"the input of --options. If you are changing the option, see docs/change-option.md", conflict.Line.Place(),
 			c.fit.Wants(conflict.Variable))
 	}
 	for _, o := range p.now.All {

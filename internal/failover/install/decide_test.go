@@ -225,6 +225,7 @@ var cases = []struct {
 		"/etc/my.cnf:2 overrides sync_binlog = 1|my.cnf:4 overrides read_only|zzz.cnf:2|!binlog_format",
 	},
 	{"TLS turned off later", false, files{myCnf: "skip-ssl"}, nil, "REFUSED|my.cnf:2 overrides ssl_cert"},
+	{"later certificate", false, files{mainFile: playbookMain, myCnf: "ssl-cert=/c.pem\nssl-key=/k"}, nil, "!REFUSED"},
 	{"TLS turned off earlier", false, files{ownFile: "ssl=0"}, nil, "!REFUSED"},
 	{"no network", true, files{ownFile: "skip-networking"}, nil, "REFUSED|50-server.cnf:2|skip_networking"},
 	{"secret", true, nil, []change{given}, firstFile + ": # init_connect has a secret|!hidden|server needed"},
@@ -293,7 +294,7 @@ var cases = []struct {
 	},
 	{
 		"before a copy", false, nil, []change{copied, given, restart},
-		"server_id = 77|source.cnf.new: # the options|!hidden|!" + firstFile + 
+		"server_id = 77|source.cnf.new: # the options|!hidden|!" + firstFile +
 			"|!start.cnf|!threads|server none|move the files",
 	},
 	{

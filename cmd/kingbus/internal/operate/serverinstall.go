@@ -30,7 +30,11 @@ const serverInstallHelp = `Set up the machine of a MySQL or MariaDB server. Run 
 It writes option files for the server, the cluster's CA, with which a replica verifies the nodes,
 and for MariaDB a TLS certificate. It also installs the handover, and limits the memory of the
 local node. It adds only what is missing, so you can repeat it, and it ends with the next step.
-If another file would override one of its options, it names that line, and changes nothing.
+If another file would override what kingbus needs, it names that line, and changes nothing.
+
+With --options, it copies those options of the source in which the server would differ. The server
+reads the copy before your own files, so you can change an option there later. The command refuses
+a line of yours that contradicts the source.
 
 A MariaDB needs two runs. Only after ` + "`kingbus server prepare`" + ` does the command add the settings
 with which the server waits for kingbus at each start.

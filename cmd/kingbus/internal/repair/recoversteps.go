@@ -123,6 +123,9 @@ func (s siteSteps) restoreSource(r RecoveredArchive) {
 	restore, purpose := s.restore(), "Unless the source still has its data, restore it, and give it the settings "+
 		"that the backup has saved. The paths and the unit are Debian's. --bind-address opens a server that listens "+
 		"only on loopback"
+	if s.maria {
+		purpose += ". On Ubuntu 26.04, the data directory is /var/lib/mariadb"
+	}
 	restore += r.endFlags()
 	if s.source.Host != s.here || s.m.Machine.Settings != s.m.Process.Settings { // no settings there name the archive
 		restore += " --archive " + input.Shell(s.m.cfg.Archive.URL) + " --archive-identity-file archive.key"
