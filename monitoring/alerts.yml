@@ -439,6 +439,14 @@ groups:
           summary: "a backup has failed, or has found corrupt data: {{ $labels.code }}"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
           next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusComparisonFails
+        expr: max by (job, code) (kingbus_findings{code=~"compare_failed|compare_overdue"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the regular comparison of the replicas has failed, or is overdue: {{ $labels.code }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
+          next_step: "kingbus check shows the finding and its fix"
       - alert: KingbusBackupDamaged
         expr: max by (job, code) (kingbus_findings{code=~"backup_damaged|backup_locked"}) > 0
         for: 10m

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
@@ -34,18 +35,20 @@ func (s *Server) acceptFinding(
 	if ask.ID == health.PartialReplica {
 		return s.removeMark(ctx, servers.Partial, ask.Server)
 	}
+	all := slices.Concat(servers.Source.Findings, check.OfSetups(servers), s.cfg.Servers.CompareFindings(time.Now()))
+	for _, replica := range servers.Replicas {
+		all = append(all, replica.Findings...)
+	}
 	var found health.Findings
 	var fixed error
-	for _, server := range append([]check.Server{servers.Source}, servers.Replicas...) {
-		for _, f := range server.Findings {
-			switch {
-			case f.ID != ask.ID || ask.Server != "" && f.Server != ask.Server:
-			case f.Acceptable:
-				f.Accepted = true
-				found = append(found, f)
-			default:
-				fixed = fail(api.CodeConflict, "this finding cannot be accepted. "+f.Server+": "+f.Line())
-			}
+	for _, f := range all {
+		switch {
+		case f.ID != ask.ID || ask.Server != "" && f.Server != ask.Server:
+		case f.Acceptable:
+			f.Accepted = true
+			found = append(found, f)
+		default:
+			fixed = fail(api.CodeConflict, "this finding cannot be accepted. "+f.Server+": "+f.Line())
 		}
 	}
 	if len(found) == 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"time"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
@@ -43,6 +44,7 @@ func (s *Server) clusterOf(st api.Status) check.Cluster {
 		Node: st.Cluster.Name, NotReady: st.Reasons, StoresNothing: len(fullOf(st.Cluster)) > 0, Voters: st.Voters,
 		Encryption: st.Encryption, Placement: st.Placement, Held: st.Upgrade != nil && st.Upgrade.Held,
 		Corrupt: st.Cluster.Damaged > 0, Format: st.Cluster.Format, Defaults: st.Defaults,
+		Comparing: s.cfg.Servers.CompareFindings(time.Now()),
 	}
 	if g := st.Cluster; g.Stale && g.Installing == nil && g.Role != api.RoleWaiting { // the last reason says only that
 		c.NotReady = st.Reasons[:max(0, len(st.Reasons)-1)]

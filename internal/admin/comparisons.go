@@ -21,6 +21,8 @@ type Comparisons interface {
 	RecordComparison(ctx context.Context, c roster.Result, ended time.Time) error
 	// DifferenceFindings returns the findings rows_differ, also of servers that are down.
 	DifferenceFindings() health.Findings
+	RecordCompareRun(ctx context.Context, run roster.CompareRun, at time.Time) error
+	CompareFindings(at time.Time) health.Findings
 }
 
 func (s *Server) comparisons(*http.Request) ([]roster.Compared, error) {
@@ -56,6 +58,20 @@ func (s *Server) recordComparison(
 	}
 	done.Notes = append(done.Notes, suspectNotes(suspected, s.cfg.Servers.Comparisons(), c)...)
 	return done, fmt.Sprintf("record a comparison of %s: %d tables are different", c.Replica, c.Different), nil
+}
+
+func (s *Server) recordCompareRun(ctx context.Context, _ *http.Request, run roster.CompareRun) (string, error) {
+	const maxHost = 255
+	if run.Machine == "" || len(run.Machine) > maxHost {
+		return "", fail(api.CodeBadRequest, "the outcome needs the name of a machine")
+	}
+	if s.cfg.Status().Cluster.Format < formats.CompareTimer {
+		return "", NewError(api.CodeConflict,
+			fmt.Sprintf("the record of a regular comparison needs data format %d", formats.CompareTimer),
+			formats.Finish)
+	}
+	return fmt.Sprintf("record the regular comparison on %q", run.Machine),
+		s.cfg.Servers.RecordCompareRun(ctx, run, time.Now().UTC())
 }
 
 // suspectNotes says which doubts about the two servers of a comparison have ended, and which stay.

@@ -94,8 +94,13 @@ func (c changedServers) EndDrifts(context.Context, func(backups.Drift) bool, bac
 	return nil, c.add()
 }
 
-func (c changedServers) Comparisons() []roster.Compared      { return []roster.Compared{} }
-func (c changedServers) DifferenceFindings() health.Findings { return nil }
+func (c changedServers) Comparisons() []roster.Compared            { return []roster.Compared{} }
+func (c changedServers) DifferenceFindings() health.Findings       { return nil }
+func (c changedServers) CompareFindings(time.Time) health.Findings { return nil }
+func (c changedServers) RecordCompareRun(context.Context, roster.CompareRun, time.Time) error {
+	return c.add()
+}
+
 func (c changedServers) RecordComparison(context.Context, roster.Result, time.Time) error {
 	return c.add()
 }

@@ -98,6 +98,7 @@ func (s *Server) serverRoutes() []route {
 		s.serveFile(api.OpDownloadErrantTransactions, s.surplus),
 		serveRead(s, api.OpListComparisons, s.comparisons),
 		serveExchange(s, api.OpRecordComparison, s.recordComparison),
+		serveChange(s, api.OpRecordCompareRun, s.recordCompareRun),
 		serveExchange(s, api.OpHandOver, s.handOver),
 		serveChange(s, api.OpChangeServer, s.changeServer),
 		serveRead(s, api.OpGetReplicaCA, s.clusterCA),

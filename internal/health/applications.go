@@ -213,7 +213,7 @@ func otherAccounts(c *Case) (all Findings) {
 			Text: "it is unknown whether it has the accounts of the source, because a query has failed or timed out",
 		})
 	}
-	shutOut, byKind := map[string]bool{}, map[string][]string{}
+	shutOut, byKind, accounts := map[string]bool{}, map[string][]string{}, map[string][]string{}
 	for _, a := range c.ShutOut() {
 		shutOut[a.Account] = true
 	}
@@ -224,12 +224,13 @@ func otherAccounts(c *Case) (all Findings) {
 		}
 		for _, kind := range c.differencesOf(u) {
 			byKind[kind] = append(byKind[kind], strings.TrimSuffix(u.String(), "@")) // a role of MariaDB has no host
+			accounts[kind] = append(accounts[kind], u.String())
 		}
 	}
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
 		f := Finding{
 			Text:   "accounts or roles of the source " + kind + " there: " + some(byKind[kind]),
-			Detail: kind + ": " + strings.Join(byKind[kind], ", "),
+			Detail: kind + ": " + strings.Join(byKind[kind], ", "), Lacks: c.lacks(lacksAccount, accounts[kind]...),
 			Next: "compare SHOW CREATE USER and SHOW GRANTS at both servers. Change the replica only with `" +
 				strings.Join(c.Unlogged("STATEMENTS"), "; ") + "`",
 		}
@@ -280,7 +281,7 @@ func lowerLimits(c *Case) (all Findings) {
 		}
 		text := c.differs(name)
 		f := c.setting(name, c.Source.Variables[name], text+", so it may refuse applications")
-		f.Next = optionsAdvice
+		f.Next, f.Lacks = optionsAdvice, c.lacks(LacksVariable, name)
 		f.Detail = name + " = " + c.Variables[name] + " after " + c.Source.Variables[name]
 		all = append(all, when(text != "" && limit(&c.State) < limit(c.Source), f)...)
 	}

@@ -40,13 +40,16 @@ func lockedOut(c *Case) Findings {
 	if c.Source == nil {
 		return lockedOutOfSource(c)
 	}
-	var missing, accounts []string
+	var missing, needed, accounts []string
 	var next string
 	for _, plugin := range c.Source.Logins {
 		if slices.Contains(c.Logins, plugin) {
 			continue
 		}
 		missing, accounts = append(missing, instance.Literal(plugin)), append(accounts, c.Stranded[plugin]...)
+		if len(c.Stranded[plugin]) > 0 {
+			needed = append(needed, plugin)
+		}
 		if next == "" && len(accounts) > 0 {
 			next = c.pluginAdvice(plugin, accounts[0])
 		}
@@ -59,11 +62,12 @@ func lockedOut(c *Case) Findings {
 	return when(len(accounts) > 0, Finding{
 		Text: "some accounts may not be able to log in to it: " + some(accounts) + ". The authentication plugin " +
 			plugins + " is not active there",
-		Next: next + ". If they need not work, switch with --lock-out",
+		Next: next + ". If they need not work, switch with --lock-out", Lacks: c.lacks(lacksLogin, needed...),
 	})
 }
 
-// lockedOutOfSource leaves out the accounts that were seen in use, because noAccount has them.
+// lockedOutOfSource leaves out the accounts that were seen in use, because noAccount has them. The others are
+// only a remark, because old accounts outlast an upgrade of MySQL without any harm.
 func lockedOutOfSource(c *Case) Findings {
 	var accounts []string
 	var next string

@@ -85,7 +85,7 @@ func logs(name, need string) func(*Case) Findings {
 	return func(c *Case) Findings {
 		if text := c.differs(name); text != "" {
 			f := c.setting(name, c.Source.Variables[name], text)
-			f.spares = ClaimCDC
+			f.spares, f.Lacks = ClaimCDC, c.lacks(LacksVariable, name)
 			return Findings{f}
 		}
 		has := c.Variables[name]
@@ -100,7 +100,7 @@ func logs(name, need string) func(*Case) Findings {
 func refusesWrites(c *Case) (all Findings) {
 	for _, name := range []string{"offline_mode", "transaction_read_only"} {
 		f := c.setting(name, "OFF", "it would refuse the writes of applications, because "+name+" is ON")
-		f.Detail = name
+		f.Detail, f.Lacks = name, c.lacks(LacksVariable, name)
 		all = append(all, when(c.On(name) && !c.MariaDB() && !c.Source.On(name) && c.Rewinding == "", f)...)
 	}
 	return all

@@ -49,7 +49,7 @@ func otherInstalled(c *Case) (all Findings) {
 		all = slices.Concat(all, when(len(lacks) > 0, Finding{
 			Text:   "it lacks " + what + " of the source: " + some(lacks),
 			Next:   how + " there with `" + strings.Join(c.Unlogged("STATEMENTS"), "; ") + "`",
-			Detail: "fewer " + what + ": " + strings.Join(lacks, ", "), spares: Remark,
+			Detail: "fewer " + what + ": " + strings.Join(lacks, ", "), spares: Remark, Lacks: c.lacks(what, lacks...),
 		}), when(len(more) > 0, Finding{
 			Text:   "it has " + what + " that the source lacks: " + some(more),
 			Next:   "install the same on all servers",

@@ -95,6 +95,8 @@ type Standing struct {
 	HasEvents, MovesScheduler bool
 	// Remembered is an earlier result of Case.ShutOut.
 	Remembered []Application
+	// Inherited are the lacks that the source has from its time as a replica, or from an earlier source.
+	Inherited []Lack
 	Distrust
 }
 

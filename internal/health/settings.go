@@ -106,6 +106,9 @@ func otherSettings(c *Case) (all Findings) {
 					"mysql_tzinfo_to_sql there with `"+strings.Join(c.Unlogged("STATEMENTS"), "; ")+"`, and "+f.Next, 0
 			}
 		}
+		if name != machineZone { // it blocks each promotion, and its name changes with the season
+			f.Lacks = c.lacks(LacksVariable, name)
+		}
 		all = append(all, f)
 	}
 	return all

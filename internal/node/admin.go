@@ -129,10 +129,14 @@ func (n *Node) enrolment(web net.Addr) admin.Enroll {
 
 // inspector needs all parts but the HTTP API. It begins to answer the questions of other nodes about this machine.
 func (n *Node) inspector() *inspection.Inspector {
+	machine := inspection.Machine{DataDir: n.cfg.DataDir, OnServer: n.logins.OnServer}
+	if n.cfg.MemoryLimit == 0 {
+		machine.DefaultLimit = n.memory.Limit()
+	}
 	return &inspection.Inspector{
 		Stream: n.stream, Users: n.users, Following: n.following, Fleet: n.servers, Logins: n.logins, Trust: n.trust,
 		Dialer: n.dialer, Reads: n.reads, Rehearsal: n.rehearsal, Port: n.port, Consoles: n.consoles,
-		Archiver: n.archiver, Needs: n.needs, Machine: inspection.NewMachine(n.cfg.DataDir, &n.requests),
+		Archiver: n.archiver, Needs: n.needs, Machine: inspection.NewMachine(machine, &n.requests),
 		Cluster: n.clusterStatus, HiddenStatementTables: n.hiddenStatementTables,
 	}
 }

@@ -16,6 +16,9 @@ var (
 		"POST /api/v1/comparisons", "recordComparison", MayChange,
 		"Record the result of `kingbus server compare`, which can begin or end the finding rows_differ",
 		takes("the result of a comparison"), largeBody, internal)
+	OpRecordCompareRun = change[roster.CompareRun]("POST /api/v1/comparisons/runs", "recordCompareRun", MayChange,
+		"Record the outcome of a regular comparison, which can begin or end compare_failed and compare_overdue",
+		takes("the outcome of a run"), internal)
 )
 
 // RecordedComparison says what follows from a comparison.

@@ -7,9 +7,11 @@ import (
 )
 
 var (
-	// differences are the codes for a replica that would treat applications differently from the source.
+	// differences are the codes for a replica that would treat applications differently from the source, and for
+	// a machine that is not ready.
 	differences = []string{
 		"other_settings", "lower_limits", "other_variables", "other_installed", "installed_not_compared",
+		health.LeftBehind, "machine_incomplete", "timer_missing", "option_overridden",
 	}
 	// uncompared are the codes with which the absence of differences proves nothing.
 	uncompared = []string{"no_leader", "no_source", "not_managed", "no_replica", "not_inspected"}
@@ -25,7 +27,7 @@ func (r Report) WithAlike() Report {
 	sift := func(list []health.Finding) (rest []health.Finding) {
 		for _, f := range list {
 			switch differs := slices.Contains(differences, f.ID); {
-			case differs && !f.Accepted:
+			case differs && !f.Accepted, f.ID == "machine_unknown" && f.Unknown:
 				f.Goals = only
 				blocking = append(blocking, f)
 				continue

@@ -65,6 +65,8 @@ type Cluster struct {
 	Format uint16
 	// Notifying has the findings about notifications, and about the logs of the other nodes.
 	Notifying []health.Finding
+	// Comparing has the findings about the regular comparisons.
+	Comparing []health.Finding
 	// Rotating has the accounts at the MySQL servers whose password rotation is unfinished.
 	Rotating []string
 	// Exposure describes those whose password may be in the binlog.
@@ -102,6 +104,7 @@ func OfCluster(c Cluster) Report {
 	})
 	compared := f.compared(c.Servers)
 	f.machines(c)
+	f.setups(c)
 	f.mergeVoters()
 	f.agree(c.Summary)
 	clients := strings.TrimSuffix(". "+f.applications(c), ". ")

@@ -44,6 +44,7 @@ func (f *findings) collect(c Cluster, servers func()) {
 	}
 	f.failover(c)
 	f.recovery(c)
+	f.warn(c.Comparing...)
 	f.cdc(c)
 	f.slots(c.Slots)
 	f.rotations(c.Rotating)

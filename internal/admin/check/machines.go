@@ -23,6 +23,8 @@ type Machine struct {
 	Boot string `json:"boot,omitempty"`
 	// Shares names the servers that have files on the file system of the node's data directory.
 	Shares []string `json:"shares,omitempty"`
+	// Setup is nil if the node does not run under systemd, cannot ask it, or is older.
+	Setup *Setup `json:"setup,omitempty"`
 }
 
 // loopback adds the servers that would take the clients of a node for local ones.

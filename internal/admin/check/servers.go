@@ -42,8 +42,9 @@ type Servers struct {
 	// Compared has the last comparisons. Differing has the findings about them, also of servers that are down.
 	Compared  []roster.Compared
 	Differing health.Findings
-	// Machines has the machine of each node, by its name.
+	// Machines has the machine of each node that has responded, by the name of the node.
 	Machines map[string]Machine
+	Accepted health.Accepted
 }
 
 // Target is a server to inspect.

@@ -230,6 +230,8 @@ func incidentSettings() []Record {
 		{Setting, "ddl-read", Distrust, nil, "how far the leader has looked for DDL that makes tables suspect"},
 		{Setting, "copying/", Distrust, nil, "the copy that a managed server is getting, by name"},
 		{Setting, "compared/", Differences, nil, "the last comparison of a managed server with the source, by name"},
+		{Setting, CompareTimerKey, CompareTimer, nil, "the last success and the last failure of regular comparisons"},
+		{Setting, LacksKey, Lacks, nil, "the variables, accounts, plugins and events that servers lack of a source"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{
 			Setting, "histories", Histories,

@@ -13,6 +13,18 @@ const SourceValuesKey = "source-values"
 // SourceValues is the data format of SourceValuesKey. An older leader would not keep it up to date.
 const SourceValues = 12
 
+// LacksKey is the setting with what the servers lack of their source, or of a former one.
+const LacksKey = "lacks"
+
+// Lacks is the data format of LacksKey. An older leader would not keep it up to date.
+const Lacks = 12
+
+// CompareTimerKey is the setting with the outcome of the regular comparisons.
+const CompareTimerKey = "compare-timer"
+
+// CompareTimer is the data format of CompareTimerKey.
+const CompareTimer = 12
+
 // Variable declares a variable of SET GLOBAL. Older nodes log an error for an unknown variable, and
 // ignore its value.
 type Variable struct {

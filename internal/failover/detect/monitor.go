@@ -287,7 +287,7 @@ func (m *Monitor) Facts() verdict.Facts {
 		scarce = textOf(f.Findings, health.LowQuota, source.Name)
 	}
 	f.Ports, f.ShutOut = m.uncheckedPorts(scarce), textOf(f.Findings, health.NoAccount, source.Name)
-	f.LockedOut, f.Awaited = textOf(f.Findings, health.LockedOut, source.Name), now.Pause.Awaited(source.Name)
+	f.Awaited = now.Pause.Awaited(source.Name)
 	switch stop, stopped := now.Source.Shutdown(source.UUID); {
 	case seen.Shutdown, stopped && !stop.Read:
 		f.Ending = verdict.EndShutdown

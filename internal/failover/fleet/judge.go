@@ -96,6 +96,9 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 		c.Expiring = link.Expiring(l.login.Address())
 	}
 	c.HasEvents = l.Source && f.Now().Source.HasEvents()
+	if l.Source {
+		c.Inherited = lacksOf(f.Now().Lacks, l.Name)
+	}
 	c.Never = l.Priority == mysqlctl.Never
 	c.LeftAlone = l.login.Unguarded != "" || f.Host.Variables().Failover == variable.FailoverFollow
 	if l.state.Variables[health.ProxyNetworks] != "" {

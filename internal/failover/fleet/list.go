@@ -112,10 +112,12 @@ func (f *Fleet) List(ctx context.Context) ([]Listed, error) {
 			ofSource |= instance.Keyless
 		}
 	}
+	before := f.Now()
 	list, err := r.list(ctx, instance.Tables|instance.LockTrial|instance.Installed|instance.Handshake, ofSource)
 	f.Syncs().noteAllRelaxed(ctx, r, list) // what an operator has seen is on record
 	r.markFiltered(ctx, list)
 	r.noteAllRestored(ctx, list)
+	f.rememberLacks(ctx, before, list)
 	return list, err
 }
 

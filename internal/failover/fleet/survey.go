@@ -28,7 +28,7 @@ type Survey struct {
 
 // Survey judges all servers, and predicts the choice of a failover.
 func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
-	r, ofSource := f.Polling(), sourceParts
+	r, ofSource, before := f.Polling(), sourceParts, f.Now()
 	if link := f.Host.Link(); !link.Followed || link.Silent() { // the result must not wait for a lost source
 		ofSource = 0
 	}
@@ -40,6 +40,7 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 	_ = f.Store.StampWrong(stamping)
 	cancel()
 	_ = r.rememberShutOut(ctx, list, source.Name) // the next survey tries again
+	f.rememberLacks(ctx, before, list)
 	var replicas []Listed
 	var hindered health.Findings
 	for _, l := range list {

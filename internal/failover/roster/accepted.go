@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/health"
 	"kingbus/internal/health/distrust"
 	"kingbus/internal/raftlog/meta"
@@ -45,6 +46,8 @@ func (s *Store) Accept(ctx context.Context, findings health.Findings) error {
 			case slices.ContainsFunc(reasons, func(x anyReason) bool { return x.accepts(f) }):
 			case f.ID == health.UnverifiedCopy:
 				values[UnverifiedPrefix+f.Server] = nil
+			case f.ID == CompareFailed || f.ID == CompareOverdue: // until the next run of a timer
+				values[formats.CompareTimerKey] = nil
 			case f.ID == health.CrashedTables:
 				values[CrashedPrefix+f.Server] = meta.Encode("")
 			case !all.Covers(f):

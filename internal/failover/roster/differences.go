@@ -258,6 +258,9 @@ func (s *Store) RecordComparison(ctx context.Context, c Result, ended time.Time)
 			return t
 		})
 		values[comparedPrefix+name], values[formats.DifferencesKey] = meta.Encode(last), differing.encode(now, all)
+		if t := now.compareTimer; c.Full && !t.Done.IsZero() {
+			values[formats.CompareTimerKey] = meta.Encode(compareTimer{Every: t.Every, Done: ended})
+		}
 		return now.settleRecords(values, c), nil
 	})
 }

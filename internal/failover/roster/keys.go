@@ -98,14 +98,16 @@ var clusterKeys = map[string]func(*Roster, []byte){
 			r.last = &last
 		}
 	},
-	TermsKey:     func(r *Roster, v []byte) { r.terms = v },
-	forcedKey:    func(r *Roster, v []byte) { r.forced = v },
-	attendedKey:  func(r *Roster, v []byte) { r.attended = v },
-	failoversKey: func(r *Roster, v []byte) { lenient(v, &r.failovers) },
-	PauseKey:     func(r *Roster, v []byte) { lenient(v, &r.Pause) },
-	acceptedKey:  func(r *Roster, v []byte) { lenient(v, &r.Accepted) },
-	ShutOutKey:   func(r *Roster, v []byte) { lenient(v, &r.ShutOut) },
-	NodesKey:     func(r *Roster, v []byte) { lenient(v, &r.Nodes) },
+	TermsKey:                func(r *Roster, v []byte) { r.terms = v },
+	forcedKey:               func(r *Roster, v []byte) { r.forced = v },
+	attendedKey:             func(r *Roster, v []byte) { r.attended = v },
+	failoversKey:            func(r *Roster, v []byte) { lenient(v, &r.failovers) },
+	PauseKey:                func(r *Roster, v []byte) { lenient(v, &r.Pause) },
+	acceptedKey:             func(r *Roster, v []byte) { lenient(v, &r.Accepted) },
+	ShutOutKey:              func(r *Roster, v []byte) { lenient(v, &r.ShutOut) },
+	NodesKey:                func(r *Roster, v []byte) { lenient(v, &r.Nodes) },
+	formats.LacksKey:        func(r *Roster, v []byte) { lenient(v, &r.Lacks) },
+	formats.CompareTimerKey: func(r *Roster, v []byte) { lenient(v, &r.compareTimer) },
 	rewindPrefix: func(r *Roster, v []byte) {
 		var w RewindRecord
 		if err := meta.Decode(v, &w); err != nil {

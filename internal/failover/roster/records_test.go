@@ -49,6 +49,8 @@ func TestRecords(t *testing.T) {
 	formattest.Check[int64](t, formats.Setting, DelayPrefix)
 	formattest.Check[Heard](t, formats.Setting, HeardKey)
 	formattest.Check[SourceValues](t, formats.Setting, ValuesKey)
+	formattest.Check[[]health.Lack](t, formats.Setting, formats.LacksKey)
+	formattest.Check[compareTimer](t, formats.Setting, formats.CompareTimerKey)
 	formattest.Check[Pause](t, formats.Setting, PauseKey)
 	formattest.Check[[]mysqlctl.Node](t, formats.Setting, NodesKey)
 	formattest.Check[uint64](t, formats.Setting, attendedKey)

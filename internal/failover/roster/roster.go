@@ -23,6 +23,8 @@ type Roster struct {
 	Accepted health.Accepted
 	// ShutOut lets a failover decide without reading accounts. It is nil while all servers have the accounts.
 	ShutOut ShutOut
+	// Lacks let the findings of a replica outlast its promotion: see health.LeftBehind.
+	Lacks []health.Lack
 	// Nodes are the addresses that the lists of the replicas may have, with the newest last.
 	Nodes []mysqlctl.Node
 	// Rewinds are sorted, with the oldest first.
@@ -45,6 +47,8 @@ type Roster struct {
 	// attended names the automatic failover after which an operator has rejoined a server.
 	attended  switchID
 	failovers storedFailovers
+
+	compareTimer compareTimer
 }
 
 // Record is what the cluster has recorded under the name of a server.
@@ -196,3 +200,11 @@ func (r *Roster) Idle() error {
 
 // ShutOut has the result of health.Case.ShutOut by the name of the server.
 type ShutOut map[string][]health.Application
+
+// EncodeLacks returns the value of formats.LacksKey, which is missing while there are none.
+func EncodeLacks(all []health.Lack) json.RawMessage {
+	if len(all) == 0 {
+		return nil
+	}
+	return meta.Encode(all)
+}

@@ -10,9 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 )
@@ -65,14 +67,24 @@ func rememberEvents(
 	if err == nil && f.MovesScheduler() && slices.Contains(slices.Collect(maps.Values(found)), true) {
 		scheduler, due, err = schedulerOf(ctx, source, uuid, store.Now().Source.Scheduler)
 	}
+	before := store.Now()
+	var lacks []health.Lack
+	if err == nil { // the new record no longer says which events should run
+		lacks, err = f.LacksWithEvents(ctx, before, source, found)
+	}
 	if err != nil {
 		return false, err
 	}
 	return due, store.Update(ctx, func(now *roster.Roster) (roster.Change, error) {
 		change := roster.Change{roster.EventsKey: meta.Encode(found)}
+		if !slices.Equal(lacks, before.Lacks) {
+			change[formats.LacksKey] = roster.EncodeLacks(lacks)
+		}
 		if !bytes.Equal(now.Values[roster.SchedulerKey], scheduler) {
 			change[roster.SchedulerKey] = scheduler
-		} else if known, err := now.Source.Events(); err != nil || known != nil && maps.Equal(known, found) {
+		}
+		known, err := now.Source.Events()
+		if len(change) == 1 && (err != nil || known != nil && maps.Equal(known, found)) {
 			return nil, err
 		}
 		return change, nil

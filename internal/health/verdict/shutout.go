@@ -3,15 +3,9 @@ package verdict
 // withShutOut corrects a summary for accounts that cannot log in to the source. It counts as an outage only if an
 // application has used such an account at the former source.
 func withShutOut(out Summary, f Facts) Summary {
-	switch {
-	case out.Writes.Code != WritesFree:
-	case f.ShutOut != "":
+	if out.Writes.Code == WritesFree && f.ShutOut != "" {
 		out.Headline = "some applications cannot write to the source"
 		out.Writes = Writes{Code: WritesBlocked, Text: f.ShutOut, Next: repairAccount}
-	case f.LockedOut != "":
-		out.Headline += ", but not with each account"
-		out.Writes.Text += ". But at the source, " + f.LockedOut
-		out.Writes.Next = repairAccount
 	}
 	return out
 }

@@ -44,9 +44,8 @@ type Facts struct {
 	Short bool
 	// Unblock is the SQL with which the source admits blocked hosts again.
 	Unblock string
-	// ShutOut is why an application of the former source cannot log in to this one, or "". LockedOut names the
-	// other accounts that cannot, or is "".
-	ShutOut, LockedOut string
+	// ShutOut is why an application of the former source cannot log in to this one, or "".
+	ShutOut string
 	// Unseen means that the leader cannot read the source's variables now, or has not read them yet.
 	Unseen bool
 	// ClosedBy is the variable that makes the source refuse writes, or "". ClosedSince is when that was

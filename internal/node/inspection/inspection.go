@@ -53,7 +53,7 @@ type Inspector struct {
 // Inspect implements admin.Config.Inspect.
 func (in *Inspector) Inspect(ctx context.Context) (servers check.Servers, err error) {
 	defer func() {
-		servers.Partial = in.Fleet.Store.Now().PartialFindings()
+		servers.Partial, servers.Accepted = in.Fleet.Store.Now().PartialFindings(), in.Fleet.Store.Accepted()
 		servers.Compared, servers.Differing = in.Fleet.Store.Comparisons(), in.Fleet.DifferenceFindings()
 	}()
 	f := in.Following.Load()

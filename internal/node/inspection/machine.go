@@ -12,6 +12,8 @@ import (
 
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/lookup"
+	"kingbus/internal/base/machine"
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/raftlog/vfs"
 )
@@ -21,7 +23,7 @@ import (
 const (
 	// requestMachine gives any node a list of serverFiles, and asks for its check.Machine.
 	requestMachine = "machine"
-	machineTime    = 2 * time.Second
+	machineTime    = 4 * time.Second
 )
 
 // serverFiles says where a server has its data and its binlog.
@@ -31,9 +33,12 @@ type serverFiles struct {
 	Host     string   `json:"host"`
 	Hostname string   `json:"hostname"`
 	Dirs     []string `json:"dirs"`
+	// Port is that on its machine.
+	Port    string `json:"port,omitempty"`
+	Managed bool   `json:"managed,omitempty"`
 }
 
-// inspectMachines asks all nodes for their machines. A node that is down or older has the zero value.
+// inspectMachines asks all nodes for their machines. A node that does not respond is missing.
 func (in *Inspector) inspectMachines(ctx context.Context, servers check.Servers) map[string]check.Machine {
 	ctx, cancel := context.WithTimeout(ctx, machineTime)
 	defer cancel()
@@ -41,23 +46,29 @@ func (in *Inspector) inspectMachines(ctx context.Context, servers check.Servers)
 	for _, s := range append([]check.Server{servers.Source}, servers.Replicas...) {
 		host, _, _ := net.SplitHostPort(s.Address) // the settings have checked it
 		v := s.State.Variables
-		files = append(files,
-			serverFiles{s.Name, host, v["hostname"], []string{v["datadir"], filepath.Dir(v["log_bin_basename"])}})
+		dirs := []string{v["datadir"], filepath.Dir(v["log_bin_basename"])}
+		files = append(files, serverFiles{s.Name, host, v["hostname"], dirs, v["port"], s.Managed})
 	}
 	all := map[string]check.Machine{}
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	for _, m := range in.Cluster().Members {
 		asked.Go(func() {
-			var machine check.Machine
-			if m.Self {
-				machine, _ = in.Machine.describe(ctx, files)
-			} else if m.Up && m.Error == "" {
-				_ = meta.AskMember(ctx, in.Stream.Cluster(), m.Name, requestMachine, files, &machine)
+			var found check.Machine
+			var err error
+			switch {
+			case m.Self:
+				found, err = in.Machine.describe(ctx, files)
+			case m.Up && m.Error == "":
+				err = meta.AskMember(ctx, in.Stream.Cluster(), m.Name, requestMachine, files, &found)
+			default:
+				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			all[m.Name] = machine
+			if err == nil {
+				all[m.Name] = found
+			}
 		})
 	}
 	asked.Wait()
@@ -66,15 +77,22 @@ func (in *Inspector) inspectMachines(ctx context.Context, servers check.Servers)
 
 // Machine describes the machine of this node.
 type Machine struct {
-	dataDir    string
+	DataDir string
+	// DefaultLimit is the memory limit of the node, or 0 if its settings have one.
+	DefaultLimit int64
+	// OnServer calls a function with a connection to a managed server.
+	OnServer func(ctx context.Context, name string, do func(mysqlctl.Conn) error) error
+
+	root       string // of /etc, in tests
+	systemctl  func(context.Context, ...string) (string, error)
 	describing chan struct{} // see describe
 }
 
-// NewMachine returns the Machine with a data directory, and begins to answer the requests of other nodes.
-func NewMachine(dataDir string, requests *meta.Requests) *Machine {
-	own := &Machine{dataDir: dataDir, describing: make(chan struct{}, 1)}
+// NewMachine completes a Machine, and begins to answer the requests of other nodes.
+func NewMachine(own Machine, requests *meta.Requests) *Machine {
+	own.systemctl, own.describing = machine.Systemctl, make(chan struct{}, 1)
 	meta.Handle(requests, requestMachine, own.describe)
-	return own
+	return &own
 }
 
 // describe is describeMachine with a time limit. A file system that hangs keeps one goroutine.
@@ -85,14 +103,14 @@ func (own *Machine) describe(ctx context.Context, servers []serverFiles) (check.
 	select {
 	case own.describing <- struct{}{}:
 		go func() {
-			found <- describeMachine(ctx, own.dataDir, servers)
+			found <- own.describeMachine(ctx, servers)
 			<-own.describing
 		}()
 	case <-ctx.Done():
 	}
 	select {
 	case m := <-found:
-		return m, nil
+		return m, ctx.Err() // otherwise, a part may be missing
 	case <-ctx.Done():
 		return check.Machine{}, ctx.Err()
 	}
@@ -100,18 +118,22 @@ func (own *Machine) describe(ctx context.Context, servers []serverFiles) (check.
 
 // describeMachine takes a server for a local one if it has the name and an address of this machine. A tunnel or a
 // container has only the address, and a cloned machine only the name.
-func describeMachine(ctx context.Context, dataDir string, servers []serverFiles) check.Machine {
+func (own *Machine) describeMachine(ctx context.Context, servers []serverFiles) check.Machine {
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // only Linux has it
 	here, _ := os.Hostname()
 	m := check.Machine{Boot: strings.TrimSpace(string(boot))}
 	shared := func(dir string) bool {
-		same, _ := vfs.SameFileSystem(dataDir, dir) // a hidden directory is no evidence
+		same, _ := vfs.SameFileSystem(own.DataDir, dir) // a hidden directory is no evidence
 		return same && filepath.IsAbs(dir)
 	}
-	for _, s := range servers {
-		if s.Hostname == here && lookup.IsOwn(ctx, s.Host) && slices.ContainsFunc(s.Dirs, shared) {
+	local := slices.DeleteFunc(slices.Clone(servers), func(s serverFiles) bool {
+		return s.Hostname != here || !lookup.IsOwn(ctx, s.Host)
+	})
+	for _, s := range local {
+		if slices.ContainsFunc(s.Dirs, shared) {
 			m.Shares = append(m.Shares, s.Name)
 		}
 	}
+	m.Setup = own.setup(ctx, here, servers, local)
 	return m
 }

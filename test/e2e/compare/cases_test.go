@@ -119,7 +119,14 @@ func output(t *testing.T, s *site) {
 		"CREATE TABLE d.other (id INT PRIMARY KEY); INSERT INTO d.orders VALUES ('é', 'secret', '[1]', x'ff'), "+
 		"(CONCAT('x', CHAR(27), '[2J'), '', NULL, NULL), (REPEAT('y', 200), '', NULL, NULL)")
 	s.compare(t, 0).want(t, 0, "r1 has the same rows as db1: 2 tables equal")
+	s.compare(t, 1, "--if-older-than=1h", "--user=nobody").want(t, 1, "Access denied")
+	if out, _ := s.node.Run("check"); !strings.Contains(out, "[compare_failed]") {
+		t.Errorf("the cluster does not report the failure of a timer:\n%s", out)
+	}
 	s.compare(t, 0, "--if-older-than=1h").want(t, 0, "nothing was compared")
+	if out, _ := s.node.Run("check"); strings.Contains(out, "[compare_failed]") {
+		t.Errorf("the failure outlasts a good run:\n%s", out)
+	}
 	s.plant(t, "UPDATE d.orders SET state = NULL, note = '[2]', b = 'a' WHERE id = 'é'; "+
 		"DELETE FROM d.orders WHERE id <> 'é'")
 	o := s.compare(t, 4, "r1").want(t, 4, "different   d.orders: 3 rows", "id='é': differs in state, note, b\n",

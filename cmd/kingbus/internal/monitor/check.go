@@ -59,8 +59,9 @@ you seem to use it: that is, if the cluster keeps binlog for a consumer (a slot)
 the accounts in "kingbus user list" may read tables.
 
 End a new setup with --alike. It adds the goal that each replica has the variables and plugins
-of the source, so a difference gives exit code 7 until you remove or accept it. Without the flag,
-a difference is only a warning or a remark.`
+of the source, and that each database machine has its handover, memory limit, option files and
+timer. A gap gives exit code 7 until you close or accept it. Without the flag, it is only a warning
+or a remark.`
 
 func checkCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
@@ -79,7 +80,7 @@ func checkCommand(p cli.Process) *cobra.Command {
 		nil,
 		"only these `GOALS`, separated by commas: no-loss, failover, recovery, cdc, undo, alike",
 	)
-	alike := flags.Bool("alike", false, "also require that the replicas have the variables and plugins of the source")
+	alike := flags.Bool("alike", false, "also require replicas like the source, and machines that are fully set up")
 	var login mysqlctl.Server
 	flags.StringVar(&login.User, "user", "root", "with SOURCE: account on the servers")
 	password := flags.String("password-file", "",

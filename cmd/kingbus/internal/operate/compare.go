@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/signal"
@@ -36,7 +37,8 @@ either way, for example because a row never holds still, or because binlog_forma
 The exit code is 0 if all tables are equal, 4 if any is different, and otherwise 8.
 
 The cluster records the result. A difference becomes the finding rows_differ, so that kingbus
-prefers another server when it has to replace the source.
+prefers another server when it has to replace the source. With --if-older-than, it also reports
+a run that has failed, and runs that have ceased.
 
 Without NAME, the command takes the replica whose last full comparison is the oldest.
 
@@ -58,6 +60,10 @@ type comparing struct {
 	olderThan       time.Duration
 	// followed is the address of the source before the servers were listed.
 	followed string
+	// excused means that the run says nothing about the timer, whatever its outcome.
+	excused bool
+	// spare means that the replica never takes over. It may lag on purpose, so its comparison may stop.
+	spare bool
 }
 
 // Compared is the JSON of `kingbus server compare`.
@@ -107,6 +113,7 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 			return err
 		}
 		result, err := r.run(ctx, args)
+		r.recordRun(ctx, result.Stopped, err)
 		if why := notDue(""); errors.As(err, &why) {
 			text := "nothing was compared: " + why.Error()
 			return out.Result(cli.Changed{Message: text}, text)
@@ -225,8 +232,11 @@ func (r *comparing) run(ctx context.Context, args []string) (out Compared, err e
 		return out, err
 	}
 	if other != nil {
-		return out, r.leaveTo(*other, replica, before)
+		err = r.leaveTo(*other, replica, before)
+		r.excused = errors.As(err, new(notDue))
+		return out, err
 	}
+	r.spare = replica.Priority == mysqlctl.Never
 	toReplica, err := r.dial(ctx, d, replica)
 	if err != nil {
 		return out, err
@@ -357,11 +367,32 @@ func (r *comparing) compare(ctx context.Context, source fleet.Listed) (compare.R
 		defer cancel()
 		now, err := api.OpGetSource.Call(ctx, r.c.Client)
 		if address := now.Link.Address; err == nil && address != "" && address != r.followed {
+			r.excused = true
 			return fmt.Errorf("the roles have changed: kingbus now follows %s instead of %s", address, source.Name)
 		}
 		return nil // the restart of a node should not end hours of work
 	}
-	return compare.Run(ctx, r.cfg)
+	result, err := compare.Run(ctx, r.cfg)
+	r.excused = r.excused || ctx.Err() != nil // as at a reboot. The next run compares again
+	return result, err
+}
+
+// recordRun tells the cluster how the run of a timer has ended, because nobody reads its output.
+func (r *comparing) recordRun(ctx context.Context, stopped string, err error) {
+	if r.olderThan == 0 || r.excused {
+		return
+	}
+	run := roster.CompareRun{Every: uint32(min(r.olderThan.Seconds(), math.MaxUint32))}
+	run.Machine, _ = os.Hostname() // the node refuses an empty one
+	if err != nil && !errors.As(err, new(notDue)) {
+		run.Error = roster.Clip(err.Error())
+	} else if !r.spare {
+		run.Error = roster.Clip(stopped)
+	}
+	// A cluster in the middle of an upgrade has no such record. That is no reason to warn of a good run.
+	if err := api.OpRecordCompareRun.Call(ctx, r.c.Client, run); err != nil && run.Error != "" {
+		fmt.Fprintln(r.p.Warnings(), "warning: the cluster has not recorded this failure:", cli.Printable(err.Error()))
+	}
 }
 
 // record gives a result to the cluster. unrecorded is the error of the request for before.
