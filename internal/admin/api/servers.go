@@ -49,7 +49,7 @@ var (
 		"Remove a MySQL server from the managed servers")
 	OpHandOver = exchange[PrepareStop, roster.Handover]("POST /api/v1/handover", "handOver", MayChange,
 		"Prepare the stop of a managed server. The source switches over, or ends the sessions of its applications",
-		takes("a handover"), lasts(3*time.Minute))
+		takes("a handover"), lasts(4*time.Minute))
 	OpPlanRestore = exchange[PlanRestore, restore.Plan]("POST /api/v1/restore/plan", "planRestore", MayChange,
 		"Find a point in time in the binlog, and check that a MySQL server on which a backup was restored can be "+
 			"brought to it. Changes nothing",

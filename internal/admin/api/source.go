@@ -102,7 +102,8 @@ type SwitchSource struct {
 	Force bool `json:"force,omitempty"`
 	// Despite overrules refusals. Both kinds of switch have the codes rows_differ, missing_tables and other_settings.
 	// A failover also has loss, replication, errant_transactions, crashed_relaxed and hook. A switchover also has
-	// suspect_tables, unverified_copy and crashed_tables. The refusal and the warnings say what each one costs.
+	// suspect_tables, unverified_copy, crashed_tables and migration. The refusal and the warnings say what each one
+	// costs.
 	Despite []string `json:"despite,omitempty"`
 	// Promoted means that another tool has already made the server the source. kingbus only follows
 	// it.

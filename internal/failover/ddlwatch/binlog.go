@@ -34,6 +34,37 @@ type reading struct {
 	// at is the boundary up to which the binlog is read. stored is the one that the settings have had since kept.
 	at, stored binlog.Position
 	kept       time.Time
+	// last is the latest step of a migration. live means that the leader has once reached the end of the binlog.
+	last Migration
+	live bool
+}
+
+// Migration is a statement for which scan.Statement.Migrates holds.
+type Migration struct {
+	// At is when the leader has read it, so the clock of the source matters only for the backlog of a new leader.
+	At time.Time
+	// Text names it without its data.
+	Text string
+}
+
+type caughtUp struct {
+	last Migration
+	err  error
+}
+
+// CatchUp waits until the watch has read the binlog up to its present end, and has stored what it has found. It
+// returns the last step of a migration, which may be zero. Only a leader responds.
+func (w Watcher) CatchUp(ctx context.Context) (Migration, error) {
+	reply := make(chan caughtUp, 1)
+	for asks := w.asks; ; asks = nil {
+		select {
+		case asks <- reply:
+		case c := <-reply:
+			return c.last, c.err
+		case <-ctx.Done():
+			return Migration{}, context.Cause(ctx)
+		}
+	}
 }
 
 func (w Watcher) newReading() *reading {
@@ -43,14 +74,25 @@ func (w Watcher) newReading() *reading {
 
 func (w Watcher) watchBinlog(ctx context.Context) {
 	r := w.newReading()
-	for failed := false; notify.Pause(ctx, notify.Next(readEvery)); {
+	for pause := readEvery; ; {
+		var reply chan<- caughtUp
+		select {
+		case <-ctx.Done():
+			return
+		case reply = <-w.asks:
+		case <-time.After(notify.Next(pause)):
+		}
 		err := r.catchUp(ctx)
-		if err != nil && ctx.Err() == nil && !failed {
+		if reply != nil {
+			reply <- caughtUp{r.last, err}
+		}
+		if err != nil && ctx.Err() == nil && pause == readEvery {
 			w.Log.Warn("cannot look for DDL that gives each server its own values", "position", r.at, "error", err,
 				"next_step", "if that lasts, run `kingbus server compare` after each migration")
 		}
-		if failed = err != nil; failed {
-			notify.Pause(ctx, retryTime)
+		pause = retryTime
+		if err == nil {
+			pause, r.live = readEvery, true
 		}
 	}
 }
@@ -127,11 +169,26 @@ func (r *reading) events(in *scan.Reader, tx *scan.Transaction) (ddl *step, _ er
 		case e.Statement != nil && !e.Statement.Comment:
 			if s := r.tables.follow(e.Statement, tx.Time); s != nil {
 				ddl = s
+				r.noteMigration(e.Statement, s, tx)
 			}
 		case e.Change != "" && ddl == nil:
 			return nil, nil
 		}
 	}
+}
+
+func (r *reading) noteMigration(s *scan.Statement, ddl *step, tx *scan.Transaction) {
+	if !s.Migrates() {
+		return
+	}
+	r.last = Migration{At: time.Now(), Text: s.Type()}
+	if !r.live && tx.Time.Before(r.last.At) {
+		r.last.At = tx.Time
+	}
+	if len(ddl.Tables) > 0 && ddl.Tables[0].Table != "" {
+		r.last.Text += " for " + nameOf(ddl.Tables[0])
+	}
+	r.last.Text += " in " + tx.GTID.String()
 }
 
 // note stores what DDL means for the suspect tables, if that is anything.

@@ -1,10 +1,13 @@
 package ddlwatch
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -153,6 +156,33 @@ func TestAfterFailover(t *testing.T) {
 		s.Fleet = fleet.New(s.stream, host{source: "r1:3306"}, nil)
 		if got := s.lead(); got != "d.t" {
 			t.Errorf("got %q", got)
+		}
+	})
+}
+
+// TestCatchUp: a switchover learns of DDL at once, and not only at the next regular look. A new leader does not take
+// the DDL of its backlog for a running migration.
+func TestCatchUp(t *testing.T) {
+	historytest.InBubble(t, func(t *testing.T) {
+		s := newSite(t)
+		s.write("CREATE TABLE old (v INT)")
+		time.Sleep(time.Minute)
+		w := New(s.Fleet, s.Binlog, nil, s.Log)
+		ctx, cancel := context.WithCancel(t.Context())
+		var watch sync.WaitGroup
+		defer watch.Wait()
+		defer cancel()
+		watch.Go(func() { w.watchBinlog(ctx) })
+		if last, err := w.CatchUp(ctx); err != nil || last.Text == "" || time.Since(last.At) < time.Minute {
+			t.Errorf("the backlog: %+v, %v", last, err)
+		}
+		s.write("ALTER TABLE t ADD id SERIAL; TRUNCATE u")
+		last, err := w.CatchUp(ctx)
+		if err != nil || !strings.HasPrefix(last.Text, "ALTER TABLE for d.t in ") || time.Since(last.At) > time.Second {
+			t.Errorf("got %+v, %v", last, err)
+		}
+		if len(s.Fleet.Now().Wrong.Open(replicaUUID)) != 1 {
+			t.Error("the table is not suspect yet")
 		}
 	})
 }

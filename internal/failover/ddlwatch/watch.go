@@ -4,6 +4,7 @@
 //
 //   - objects.go finds the tables and other objects that a replica lacks, because their DDL was not logged.
 //   - binlog.go finds the logged DDL that gives each server its own values, such as a new AUTO_INCREMENT column.
+//     It also tells a switchover when a migration has last run.
 package ddlwatch
 
 import (
@@ -23,6 +24,13 @@ type Watcher struct {
 	// Dial sets no time limit for a response, because a server can have very many tables.
 	Dial mysqlctl.Dialer
 	Log  *slog.Logger
+
+	asks chan chan<- caughtUp
+}
+
+// New returns a Watcher.
+func New(f *fleet.Fleet, binlog *catalogue.Catalogue, dial mysqlctl.Dialer, log *slog.Logger) Watcher {
+	return Watcher{f, binlog, dial, log, make(chan chan<- caughtUp)}
 }
 
 // Run watches until ctx ends.

@@ -53,6 +53,9 @@ func (w Write) DDL() bool {
 	return slices.Contains([]string{"ALTER", "CREATE", "DROP", "RENAME", "TRUNCATE"}, verb)
 }
 
+// Migrates is that of scan.Statement.
+func (w Write) Migrates() bool { return w.statement.Migrates() }
+
 // String describes the statement without its data, because clients with the read-only token see the text.
 func (w Write) String() string {
 	return fmt.Sprintf("connection %d, %s, running for %d s: %s", w.ID, w.client, w.Seconds,

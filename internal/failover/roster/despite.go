@@ -16,8 +16,9 @@ import (
 // An operator can overrule some refusals by their codes: see Switch.Despite. No code lets a server become the source
 // without all that kingbus has.
 
-// HookCode is the code for a hook that fails. The other codes are verdict.LossRefusal, and those of findings.
-const HookCode = "hook"
+// HookCode is the code for a hook that fails, and MigrationCode that for DDL at the source. The other codes are
+// verdict.LossRefusal, and those of findings.
+const HookCode, MigrationCode = "hook", "migration"
 
 // kind is a set of kinds of switch.
 type kind uint8
@@ -52,6 +53,7 @@ var overrulable = []struct {
 	{health.SuspectTables, switchover, suspectCost},
 	{health.UnverifiedCopy, switchover, suspectCost},
 	{health.CrashedTables, switchover, suspectCost},
+	{MigrationCode, switchover, "a running migration loses its connection, and can leave the schema half changed"},
 }
 
 func (s *Switch) kind() kind {

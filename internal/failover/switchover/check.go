@@ -80,6 +80,9 @@ func (r *Runner) check(ctx context.Context, sw *roster.Switch, now *roster.Roste
 		err = r.awaitCandidate(ctx, sw, candidate)
 	} else if err == nil {
 		err = r.awaitMoment(ctx, sw, old, from, to)
+		if err == nil && !r.fleet.Now().Same(now, formats.DistrustKey) { // the last DDL may have made tables suspect
+			_, err = r.fleet.Admit(ctx, *sw, from, to)
+		}
 	}
 	if err == nil && !sw.Failover { // as a replica, it must be durable
 		err = r.fleet.Syncs().SyncBinlogNow(ctx, from)
@@ -184,7 +187,7 @@ func (r *Runner) awaitMoment(ctx context.Context, sw *roster.Switch, old instanc
 	if err := r.approach(ctx, sw, old, from, to); err != nil {
 		return err
 	}
-	waited, err := r.awaitLull(ctx, sw, from)
+	waited, err := r.awaitQuiet(ctx, sw, from)
 	if err != nil || !waited {
 		return err
 	}

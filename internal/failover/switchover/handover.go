@@ -30,16 +30,22 @@ const (
 	electionTime    = 5 * time.Second  // without a majority
 	handoverSeconds = 10               // Switch.Seconds
 	handoverCheck   = 30 * time.Second // for StepCheck, with its hook
+	repeatTime      = time.Minute      // for the switchovers that cut nothing off
+	repeatEvery     = 2 * time.Second  // between them, because each drain closes connections
 	cutOffTime      = time.Minute      // for the rollback of the writes that are cut off
-	handoverTime    = 2 * time.Minute  // for everything before the sessions end
+	handoverTime    = 3 * time.Minute  // for everything before the sessions end
 )
 
 // switchError is the error of a switchover that has left the source in its role.
-type switchError struct{ error }
+type switchError struct {
+	error
+	// early means that it has changed no server.
+	early bool
+}
 
-// HandOver prepares the stop of a server. "" names the one on this node's machine. If a switchover fails, HandOver cuts
-// off the writes, and tries one more. If the server stays the source, HandOver ends the sessions of its applications.
-// After an error, a stop may confirm commits that kingbus lacks.
+// HandOver prepares the stop of a server. "" names the one on this node's machine. If switchPatiently fails, HandOver
+// cuts off the writes, and tries one more switchover. If the server stays the source, HandOver ends the sessions of its
+// applications. After an error, a stop may confirm commits that kingbus lacks.
 func (m *Commands) HandOver(ctx context.Context, name string) (roster.Handover, error) {
 	s, err := m.namedOrLocal(ctx, name)
 	if err != nil {
@@ -55,14 +61,14 @@ func (m *Commands) HandOver(ctx context.Context, name string) (roster.Handover, 
 	before := m.fleet.Now()
 	err = cmp.Or(m.announce(limited, s), m.settle(limited, s))
 	if err == nil && m.mayWrite(s) {
-		err = m.switchAway(limited, s, func() error { return nil })
+		err = m.switchPatiently(limited, s)
 	}
 	if errors.As(err, new(switchError)) && m.fleet.Host.Link().Followed { // without a link, commits would not end
 		err = m.switchAway(limited, s, func() error {
 			out.CutOff = true
 			out.Statements = m.drainPorts(limited)
 			return m.cutOff(limited, s)
-		})
+		}, cutOffCode, roster.MigrationCode)
 	}
 	if err != nil {
 		out.Reason = err.Error()
@@ -134,8 +140,24 @@ func (m *Commands) cutOff(ctx context.Context, s mysqlctl.Server) error {
 	return nil
 }
 
+// switchPatiently repeats a switchover for repeatTime while it fails before its fence. A stall, a long write or a
+// migration usually ends by then, and applications keep writing meanwhile.
+func (m *Commands) switchPatiently(ctx context.Context, s mysqlctl.Server) error {
+	for late := time.Now().Add(repeatTime); ; {
+		err := m.switchAway(ctx, s, func() error { return nil })
+		failed, _ := errors.AsType[switchError](err)
+		if !failed.early || !m.fleet.Host.Link().Followed || time.Until(late) < repeatEvery ||
+			!notify.Pause(ctx, repeatEvery) {
+			return err
+		}
+		if err := m.settle(ctx, s); err != nil || !m.mayWrite(s) { // another switch may have begun in the pause
+			return err
+		}
+	}
+}
+
 // switchAway begins a switchover, and waits for its end. It calls prepare once it has found a replica.
-func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare func() error) error {
+func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare func() error, despite ...string) error {
 	seen := m.fleet.Now()
 	allowed := func(now *roster.Roster) error {
 		switch {
@@ -160,7 +182,7 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare fu
 	if err != nil {
 		return err
 	}
-	want.Seconds = handoverSeconds
+	want.Seconds, want.Despite = handoverSeconds, append(want.Despite, despite...)
 	err = acrossElection(ctx, func(ctx context.Context) error {
 		_, err := m.fleet.Store.While(allowed).Begin(ctx, want, time.Now())
 		return err
@@ -172,7 +194,7 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare fu
 	case sw == nil || sw.Error == "":
 		return nil
 	case sw.Step == roster.StepFailed && sw.To == want.To:
-		return switchError{errors.New(sw.Error)}
+		return switchError{errors.New(sw.Error), len(sw.Took) == 1 || cancelledInDrain(sw)}
 	default:
 		return errors.New(sw.Error)
 	}

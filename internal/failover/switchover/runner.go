@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/ddlwatch"
 	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -36,6 +37,8 @@ type Config struct {
 	Former func() roster.Former
 	// Ports are drained before the fence of a switchover. Optional.
 	Ports routing.Ports
+	// DDL is ddlwatch.Watcher.CatchUp. Without it, a switchover ignores migrations.
+	DDL func(context.Context) (ddlwatch.Migration, error)
 }
 
 // Runner carries out switches while this node leads.
@@ -137,7 +140,8 @@ func (r *Runner) lead(ctx context.Context) error {
 		if next.Step == roster.StepDone || next.Step == roster.StepUndo && !sw.Failover {
 			r.cfg.Attempt.End()
 		}
-		byClients := sw.Step == roster.StepDrain || errors.As(err, new(mysqlctl.LongWrite))
+		byClients := sw.Step == roster.StepDrain || errors.As(err, new(mysqlctl.LongWrite)) ||
+			errors.As(err, new(migrationError))
 		if next.Step == roster.StepFailed && !sw.OnlyLate && !byClients {
 			r.failed[sw.To] = time.Now()
 		}
@@ -181,7 +185,7 @@ func (r *Runner) step(ctx context.Context, sw *roster.Switch) error {
 	switch sw.Step {
 	case roster.StepDrain:
 		began := time.Now()
-		err := r.drain(ctx, sw, from, now)
+		err := r.drainWithoutDDL(ctx, sw, from, now)
 		r.noteFormer(sw)                               // it is stored together with StepFence
 		sw.Started = sw.Started.Add(time.Since(began)) // the drain has its own limit
 		return err

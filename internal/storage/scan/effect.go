@@ -95,7 +95,8 @@ type parser struct {
 	lexer.Cursor
 	Effect
 	schema string
-	whole  bool // Tokens has the whole statement
+	whole  bool   // Tokens has the whole statement
+	what   string // the keyword for the object of DDL, or TEMPORARY
 }
 
 // parser returns a parser at the first of up to limit tokens.
@@ -250,7 +251,7 @@ func (p *parser) definition(verb string) {
 	what := p.skipTo("TABLE", "TABLES", "SEQUENCE", "VIEW", "INDEX", "DATABASE", "SCHEMA", "USER", "ROLE", "TEMPORARY",
 		"TRIGGER", "PROCEDURE", "FUNCTION", "EVENT", "PACKAGE", "LIBRARY", "SERVER", "TABLESPACE", "LOGFILE",
 		"INSTANCE", "RESOURCE", "REFERENCE", "POLICY")
-	p.Object = objectOf(what, p.At-1-modifiers)
+	p.what, p.Object = what, objectOf(what, p.At-1-modifiers)
 	switch what {
 	case "TABLE", "TABLES", "SEQUENCE", "VIEW":
 		p.Drops = verb == "DROP" || replaces

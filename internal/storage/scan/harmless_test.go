@@ -90,3 +90,26 @@ func TestConstraints(t *testing.T) {
 		}
 	}
 }
+
+func TestMigrates(t *testing.T) {
+	for want, texts := range map[bool][]string{
+		true: {
+			"CREATE TABLE t (id INT)", "/* 0007 */ alter table t add temporary int", "DROP TABLE IF EXISTS event",
+			"CREATE UNIQUE INDEX i ON t (v)", "RENAME TABLE a TO b", "CREATE DATABASE d", "DROP VIEW v",
+			"CREATE DEFINER=`a`@`%` TRIGGER x BEFORE INSERT ON t FOR EACH ROW DO 1", "CREATE PROCEDURE p() DO 1",
+		},
+		false: {
+			"CREATE TEMPORARY TABLE t (id INT)", "DROP /*!40005 TEMPORARY */ TABLE IF EXISTS t", "TRUNCATE t",
+			"CREATE OR REPLACE TEMPORARY TABLE t (id INT)", "ANALYZE TABLE t", "OPTIMIZE TABLE t", "CREATE USER u",
+			"GRANT SELECT ON d.* TO u", "DROP ROLE r", "CREATE TABLE IF NOT EXISTS t (id INT)", "COMMIT", "CALL p()",
+			"CREATE DATABASE IF NOT EXISTS d", "ALTER DEFINER = 'a'@'%' EVENT d.e ENABLE", "LOCK TABLES t WRITE",
+			"INSERT INTO t VALUES (1)",
+		},
+	} {
+		for _, text := range texts {
+			if got := (&Statement{Text: text}).Migrates(); got != want {
+				t.Errorf("%s: got %v", text, got)
+			}
+		}
+	}
+}

@@ -1,6 +1,8 @@
 package failover
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -67,6 +69,17 @@ func startPair(t *testing.T, o mysqltest.Options) (n *rig.Node, one, two *mysqlt
 	return n, one, two
 }
 
+// migrate runs a series of short DDL statements, and then a write that takes some seconds.
+func migrate(ctx context.Context, c *protocol.Client, seconds int) error {
+	for i := range 20 {
+		if err := c.ExecAll(ctx, "DO SLEEP(0.1)", fmt.Sprintf("CREATE TABLE m%d (id INT)", i)); err != nil {
+			return err
+		}
+	}
+	_, err := c.Exec(ctx, fmt.Sprintf("INSERT INTO m19 VALUES (SLEEP(%d))", seconds))
+	return err
+}
+
 func plannedStops(t *testing.T, o mysqltest.Options) {
 	n, one, two := startPair(t, o)
 	book := rig.NewBook(t)
@@ -104,23 +117,26 @@ func plannedStops(t *testing.T, o mysqltest.Options) {
 	repeaters.Check(two, "a handover")
 	awaitCandidate("db1")
 
-	// A long write costs only its own connection. The other statements through the port still get their responses.
+	// The handover waits for a migration, and for the long write at its end. After a minute, that write costs only its
+	// own connection. The other statements through the port still get their responses.
 	long, err := protocol.Dial(t.Context(), rig.RepeaterLogin(n.PrimaryListen, false))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer long.Close()
+	seconds := need.More(t, 5, 600)
 	ended := make(chan error, 1)
-	go func() {
-		_, err := long.Exec(t.Context(), "INSERT INTO comments (id) VALUES (SLEEP(600))")
-		ended <- err
-	}()
-	const sleeping = "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE 'INSERT%SLEEP(600))'"
-	rig.AwaitValue(t, two, sleeping, "1")
-	stop(two, "db1 is the source, and db2 can stop", "cut off: 1")
-	if err := <-ended; err == nil {
-		t.Error("the long write was confirmed")
+	go func() { ended <- migrate(t.Context(), long, seconds) }()
+	rig.AwaitValue(t, two, "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = 'm0'", "1")
+	outlasts, want := seconds > 60, "db2 can stop"
+	if outlasts {
+		want = "cut off: 1"
 	}
+	stop(two, "db1 is the source", want)
+	if err := <-ended; (err != nil) != outlasts {
+		t.Errorf("the migration has ended with %v", err)
+	}
+	rig.AwaitValue(t, one, "SELECT COUNT(*) FROM blog.m19", map[bool]string{false: "1", true: "0"}[outlasts])
 	book.AwaitNext()
 	repeaters.Check(one, "a handover during a long write")
 	awaitCandidate("db2")

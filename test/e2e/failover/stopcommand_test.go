@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -184,10 +183,10 @@ func TestStopWithoutNode(t *testing.T) {
 			// A refused login says nothing about the server.
 			s.write("root/.my.cnf", "")
 			s.restart()
-			rig.Execute(t, s.db, "ALTER USER CURRENT_USER() IDENTIFIED BY 'unknown'")
+			rig.Execute(t, s.db, "DROP USER root@localhost")
 			s.run(1, "/root/.my.cnf")
-			if err := s.db.Exec(t.Context(), "DO 1"); err != nil && !wire.LoginDenied(err) {
-				t.Errorf("the server has not survived a refused login: %v", err)
+			if !s.db.Running() {
+				t.Error("the server has not survived a refused login")
 			}
 		})
 	}

@@ -43,7 +43,11 @@ func (r *round) roll() {
 		check("a restart")
 	}
 	if r.current == r.source { // otherwise, checkDecision judges the failover
-		r.command("source switch " + r.candidate.Name)
+		line := "source switch " + r.candidate.Name
+		if r.plan.does(ddl) { // the developers never pause
+			line += " --despite migration"
+		}
+		r.command(line)
 		r.result("switchover")
 		r.restartServer(r.source)
 		check("a switchover")

@@ -341,7 +341,8 @@ func (c *Cluster) SwitchSource(r *rand.Rand, to *mysqltest.Instance, killLeader 
 	if follower == leader {
 		follower = c.Nodes["n2"]
 	}
-	out, err := follower.Run("source", "switch", to.Name)
+	// Otherwise, the kill would only hit the wait after the test's own DDL.
+	out, err := follower.Run("source", "switch", to.Name, "--despite", "migration")
 	killer.Wait()
 	if err != nil {
 		c.T.Fatalf("switch to %s: %v\n%s", to.Name, err, out)

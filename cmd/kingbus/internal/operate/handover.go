@@ -25,7 +25,8 @@ func serverHandoverCommand(p cli.Process) *cobra.Command {
 The systemd drop-in of docs/restart.md runs this command before each stop.
 
 The source switches over to the best replica, if failover is auto and not paused. If that
-fails, for example because of a long write, kingbus cuts off the writes, and tries once more.
+is refused or cancelled, for example because of a long write or a migration, kingbus repeats it
+for a minute. Then it cuts off the writes, and tries once more.
 
 If the server stays the source, kingbus ends the sessions of its applications, and it refuses
 writes. A server that is about to stop becomes the source only if you name it in a failover.

@@ -237,8 +237,9 @@ source accepts writes again.
 
 kingbus refuses a replica that is known to differ from the source (rows_differ, missing_tables),
 that has tables which must be compared first (suspect_tables, unverified_copy, crashed_tables), or
-that has another time zone, sql_mode, character set or collation (other_settings). The refusal
-prints the command with --despite, and says what that would cost.
+that has another time zone, sql_mode, character set or collation (other_settings). It also waits
+for 3 s without DDL, and refuses if the DDL outlasts --timeout (migration). The refusal prints the
+command with --despite, and says what that would cost.
 
 The cluster does the work, so the switchover continues even if this command or a node stops. To
 see its progress, run "kingbus source switch" without a name.`
