@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/keys"
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -144,11 +145,8 @@ func (l *life) addRestored(flavour mysqltest.Flavour) {
 	l.must(err)
 	for _, db := range l.servers {
 		for user, r := range all.Rotated {
-			session, err := db.SessionAs(l.Context(), mysqltest.User{Name: user, Password: r.Current})
-			if err != nil {
-				l.Fatalf("%s at %s: %v", user, db.Name, err)
-			}
-			l.must(session.Close())
+			as := mysqlctl.Server{Name: db.Name, Host: db.Host, Port: uint16(db.Port), User: user, Password: r.Current}
+			l.must(mysqlctl.Patiently(nil).On(l.Context(), as, func(mysqlctl.Conn) error { return nil }))
 		}
 	}
 }

@@ -124,7 +124,8 @@ func (s *schedule) tryService(ctx context.Context) (doubt string, _ error) {
 	var said strings.Builder
 	cmd.SysProcAttr, cmd.Stderr = &syscall.SysProcAttr{Credential: as}, &said
 	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("the service would fail: %s", cmp.Or(strings.TrimSpace(said.String()), err.Error()))
+		why := strings.TrimSpace(strings.TrimPrefix(said.String(), "kingbus: "))
+		return "", fmt.Errorf("the service would fail: %s", cmp.Or(why, err.Error()))
 	}
 	return said.String(), nil
 }
