@@ -60,7 +60,7 @@ func (p *Puller) Probe(ctx context.Context, first time.Duration) error {
 }
 
 // Stranger returns why the server at the source's address is not the one that the stream has followed, as the rest of
-// a sentence. It returns "" if nothing shows that. Its error is that of the login. Like Probe, it works on any node.
+// a sentence. It returns "" for the same server. After an error, that is unknown. Like Probe, it works on any node.
 func (p *Puller) Stranger(ctx context.Context) (why string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
@@ -85,10 +85,13 @@ func (p *Puller) Stranger(ctx context.Context) (why string, err error) {
 		f.quick = true
 		_, err = makePlan(f, here, p.cfg.Start, p.cfg.maxAsk)
 	}
-	if errors.As(err, &refusal) && (refusal.Kind == KindBehind || refusal.Kind == KindReset) {
+	if !errors.As(err, &refusal) {
+		return "", err
+	}
+	if refusal.Kind == KindBehind || refusal.Kind == KindReset {
 		return "lacks binlog that kingbus has, as after a restore or a reset", nil
 	}
-	return "", nil
+	return "", nil // it only has a fault, such as purged files
 }
 
 // firstRead stops a timer when the other end has sent something.

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -235,4 +236,35 @@ func TestUnknownAccount(t *testing.T) {
 			t.Errorf("error %d: %#v", code, err)
 		}
 	}
+}
+
+// TestStrangerInterrupted: a look that fails after the login must not vouch for the server.
+func TestStrangerInterrupted(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		f := newFake(t, "9.7.4")
+		f.files = someFiles(2, binlog.ChecksumCRC32, 10)
+		cfg := f.config(newModel(t))
+		dial := cfg.Dial
+		cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			c, err := dial(ctx, network, address)
+			return loginOnly{c}, err
+		}
+		p, err := New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if why, err := p.Stranger(t.Context()); !errors.Is(err, net.ErrClosed) {
+			t.Errorf("got %q, %v", why, err)
+		}
+	})
+}
+
+// loginOnly fails at the first statement of a look.
+type loginOnly struct{ net.Conn }
+
+func (c loginOnly) Write(b []byte) (int, error) {
+	if bytes.Contains(b, []byte("UNIX_TIMESTAMP")) {
+		return 0, net.ErrClosed
+	}
+	return c.Conn.Write(b)
 }
