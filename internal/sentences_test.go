@@ -33,7 +33,7 @@ var readsText = map[string]string{
 	"kingbus.rootCommand": "pflag", "mysqlctl.mixedUp": "crypto/tls", "search.matches": "SQL",
 	"dump.start": "MySQL's text, in the words of MariaDB", "instance.readApplier": "MySQL",
 	"instance.readThreads": "MySQL", "instance.fits": "MySQL", "mysqlctl.FailedAt": "MySQL",
-	"instance.AwaitsLock": "MySQL", "mysqlctl.Blocked": "MySQL", "service.parseHelp": "the help of mysqld",
+	"instance.AwaitsLock": "MySQL", "mysqlctl.Blocked": "MySQL", "service.Values": "the help of mysqld",
 	"backup.checksum":   "MariaDB; the text only selects advice",
 	"backup.isDiskFull": "the system's text in several errors of CLONE",
 }

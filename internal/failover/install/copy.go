@@ -128,7 +128,8 @@ func (c copying) text(header string, options []service.Option) (text, shown stri
 	shown = text
 	for _, o := range options {
 		line := c.lines[o] + "\n"
-		if text += line; sysvar.IsSecret(o.Variable, o.Value) {
+		text += line
+		if sysvar.IsSecret(o.Variable, o.Value) {
 			line = "# " + o.Name + " has a secret, which is not shown\n"
 		}
 		shown += line

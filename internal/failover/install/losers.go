@@ -88,7 +88,8 @@ func (o OptionFiles) Losing(persisted map[string]string) (all []Loser) {
 	}
 	theirs := service.Options{}
 	for _, l := range files.Lines {
-		if options.All = append(options.All, options.Resolve(l)); !ours(l) {
+		options.All = append(options.All, options.Resolve(l))
+		if !ours(l) {
 			theirs.All = append(theirs.All, options.Resolve(l))
 		}
 	}
@@ -142,7 +143,8 @@ func lose(line, winner service.Option) Loser {
 		l.Fix += ", and run `kingbus server install`"
 	}
 	l.Text = l.Place + " has no effect, because " + by + " overrides its " + l.Variable
-	if l.Fix += ". Then restart the server"; l.Needed {
+	l.Fix += ". Then restart the server"
+	if l.Needed {
 		l.Fix = "kingbus needs its own value, so remove your line"
 	}
 	return l
