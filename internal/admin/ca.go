@@ -7,12 +7,16 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/settings/follow"
 )
 
 // ClusterCA reads the cluster's CA, and records its copies.
 type ClusterCA interface {
 	CA() install.ClusterCA
 	PutCAFile(ctx context.Context, f roster.CAFile) error
+	// Authorities and PutAuthority are those of follow.Store, for the CAs of the servers.
+	Authorities() follow.Authorities
+	PutAuthority(ctx context.Context, a follow.Authority) error
 }
 
 func (s *Server) clusterCA(*http.Request) (ca install.ClusterCA, _ error) {
@@ -30,4 +34,12 @@ func (s *Server) putCAFile(ctx context.Context, _ *http.Request, f roster.CAFile
 		return "", &failure{code: api.CodeBadRequest, err: err}
 	}
 	return "record a copy of the CA: " + brief(f), s.cfg.CA.PutCAFile(ctx, f)
+}
+
+func (s *Server) putAuthority(ctx context.Context, _ *http.Request, a follow.Authority) (string, error) {
+	if s.cfg.CA == nil {
+		return "", fail(api.CodeNotFound, "this node manages no servers")
+	}
+	shown := follow.Authority{Key: a.Key, Names: a.Names}
+	return "record the CA of a certificate: " + brief(shown), s.cfg.CA.PutAuthority(ctx, a)
 }

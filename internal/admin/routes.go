@@ -103,6 +103,7 @@ func (s *Server) serverRoutes() []route {
 		serveChange(s, api.OpChangeServer, s.changeServer),
 		serveRead(s, api.OpGetReplicaCA, s.clusterCA),
 		serveChange(s, api.OpPutCAFile, s.putCAFile),
+		serveChange(s, api.OpPutAuthority, s.putAuthority),
 		s.serveNamed(api.OpRemoveServer, "remove the server %s from the managed servers", s.cfg.Servers.Remove),
 		serveExchange(s, api.OpPlanRestore, s.planRestore),
 		serveExchange(s, api.OpRestoreServer, s.restore),

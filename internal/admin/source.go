@@ -32,6 +32,9 @@ func (s *Server) source(*http.Request) (api.Followed, error) {
 	if s.cfg.Logins != nil {
 		out.Keys, out.Servers = s.cfg.Logins.Keys(), s.cfg.Logins.Known()
 	}
+	if s.cfg.CA != nil {
+		out.Authorities = s.cfg.CA.Authorities()
+	}
 	return out, nil
 }
 

@@ -97,6 +97,9 @@ type Standing struct {
 	Remembered []Application
 	// Inherited are the lacks that the source has from its time as a replica, or from an earlier source.
 	Inherited []Lack
+	// Shown is nil before the first login. Expected is that of the source, or at a source the stored one.
+	Shown    *Shown
+	Expected Expected
 	Distrust
 }
 

@@ -27,7 +27,7 @@ func OnlyForCandidates(id string) bool {
 		"binlog_expire_logs_seconds", "binlog_error_action", "sync_binlog", "innodb_flush_log_at_trx_commit",
 		"other_settings", "refuses_writes", SemiSyncPlugin, ServerLocked, "events_stay_disabled",
 		"lower_limits", NoAccount, "other_accounts", "accounts_not_compared", NewerVersion, PartialReplica,
-		RelaxedFailover, RemovedFilter,
+		RelaxedFailover, RemovedFilter, NoCertificate,
 		"other_events", "other_variables", "other_installed", "cold_logins", "installed_not_compared",
 	}, id)
 }

@@ -30,7 +30,7 @@ func privileges(c *Case) Findings {
 func certificateExpires(c *Case) Findings {
 	return when(!c.Expiring.IsZero(), Finding{
 		Text: "its TLS certificate, or that of its CA, expires at " + c.Expiring.UTC().Format(time.RFC3339) +
-			". After that, a login needs source-tls=pinned and a pinned key",
+			". After that, applications cannot verify it, and kingbus needs source-tls=pinned and a pinned key",
 		Next:  instance.RenewCertificate,
 		Goals: Goals(), Detail: "renewed in time",
 	})

@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/settings/follow"
 )
 
 // caEvery is the time between two looks at the node's certificate. A report must not wait for its files.
@@ -58,4 +59,10 @@ func (c *clusterCA) CA() install.ClusterCA {
 
 func (c *clusterCA) PutCAFile(ctx context.Context, f roster.CAFile) error {
 	return c.n.servers.Store.PutCAFile(ctx, f)
+}
+
+func (c *clusterCA) Authorities() follow.Authorities { return c.n.follow.Authorities() }
+
+func (c *clusterCA) PutAuthority(ctx context.Context, a follow.Authority) error {
+	return c.n.follow.PutAuthority(ctx, a)
 }

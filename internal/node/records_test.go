@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/semirole"
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/node/archiving"
 	"kingbus/internal/node/linkstatus"
@@ -51,6 +52,8 @@ func TestRecords(t *testing.T) {
 	formattest.Check[*mysqlctl.Node](t, formats.Report, "address")
 	formattest.Check[*fleet.NodeCA](t, formats.Report, "ca")
 	formattest.Check[roster.CAFiles](t, formats.Setting, roster.CAFilesKey)
+	formattest.Check[follow.Authorities](t, formats.Setting, follow.AuthoritiesKey)
+	formattest.Check[health.Expected](t, formats.Setting, formats.ExpectedKey)
 	formattest.Check[map[string]slot.Report](t, formats.Report, "slots")
 	formattest.Check[*archiving.Report](t, formats.Report, "archive")
 	formattest.Check[*check.Encryption](t, formats.Report, "encryption")

@@ -12,6 +12,7 @@ var (
 	differences = []string{
 		"other_settings", "lower_limits", "other_variables", "other_installed", "installed_not_compared",
 		health.LeftBehind, "machine_incomplete", "timer_missing", "option_overridden",
+		health.NoCertificate,
 	}
 	// uncompared are the codes with which the absence of differences proves nothing.
 	uncompared = []string{"no_leader", "no_source", "not_managed", "no_replica", "not_inspected"}

@@ -30,6 +30,17 @@ func (c Cluster) PutCAFile(ctx context.Context, f roster.CAFile) error {
 	return api.OpPutCAFile.Call(ctx, c.Client, f)
 }
 
+// Pins implements install.Cluster.
+func (c Cluster) Pins(ctx context.Context) (install.Pins, error) {
+	now, err := api.OpGetSource.Call(ctx, c.Client)
+	return install.Pins{Keys: now.Keys, Authorities: now.Authorities}, err
+}
+
+// PutAuthority implements install.Cluster.
+func (c Cluster) PutAuthority(ctx context.Context, a follow.Authority) error {
+	return api.OpPutAuthority.Call(ctx, c.Client, a)
+}
+
 // AnnounceKey implements install.Cluster.
 func (c Cluster) AnnounceKey(ctx context.Context, name, fingerprint string) error {
 	if name == "" {

@@ -91,6 +91,13 @@ const CAFilesKey = "ca-files"
 // leader would not turn that off for a node that they cannot verify.
 const CAFiles = 12
 
+// AuthoritiesKey is the setting with the CAs that may renew pinned keys, and ExpectedKey that with the certificate
+// which applications expect. Older nodes ignore both, so they are also written in earlier formats.
+const (
+	AuthoritiesKey = "server-cas"
+	ExpectedKey    = "expected-certificate"
+)
+
 // SlotPrefix is the prefix of the keys of slots. The name of the slot follows it.
 const SlotPrefix = "slots/"
 
@@ -180,6 +187,8 @@ func settings() []Record {
 		{Setting, PermissionsKey, Permissions, nil, "the [open defaults](../security.md#after-an-upgrade) that stay"},
 		{Setting, "server-key/", 7, nil, "the fingerprints of a server's present and next TLS key, by `HOST:PORT`"},
 		{Setting, CAFilesKey, CAFiles, nil, "where the machines of the servers have the cluster's CA"},
+		{Setting, AuthoritiesKey, 12, nil, "the CAs of the site that may renew the pinned keys of servers"},
+		{Setting, ExpectedKey, 12, nil, "what applications may have verified at the source, for the next one"},
 	}
 }
 

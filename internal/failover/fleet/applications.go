@@ -17,7 +17,8 @@ import (
 	"kingbus/internal/raftlog/meta"
 )
 
-// This file reads and remembers what package health needs to compare the accounts of applications.
+// This file reads and remembers what package health needs to compare the accounts and certificates on which
+// applications rely.
 
 const (
 	// maxShutOut limits the accounts of one server in the settings.
@@ -73,6 +74,7 @@ func (r Reader) rememberShutOut(ctx context.Context, list []Listed, source strin
 	stored, next, from := r.fleet.Now().ShutOut, roster.ShutOut{}, &instance.State{}
 	if i := slices.IndexFunc(list, func(l Listed) bool { return l.Source }); i >= 0 {
 		from = &list[i].state
+		r.fleet.rememberExpected(ctx, &list[i])
 	}
 	for _, l := range list {
 		var found []health.Application
@@ -102,6 +104,40 @@ func (r Reader) rememberShutOut(ctx context.Context, list []Listed, source strin
 	}
 	return r.fleet.Store.PutIf(ctx, roster.ShutOutKey, value,
 		func(now *roster.Roster) bool { return now.Idle() == nil })
+}
+
+// shownBy returns what a server has shown to this node, or nil.
+func (f *Fleet) shownBy(l *Listed, link Link) *health.Shown {
+	if link.Chain == nil {
+		return nil
+	}
+	chain, known := link.Chain(l.login.Address())
+	if !known {
+		return nil
+	}
+	file := f.Now().CAFiles().Of(l.Name, roster.Machine(l.state.Variables["hostname"], l.state.Variables["port"]))
+	return &health.Shown{Chain: chain, Host: l.login.Host, ClientCAs: file.Clients, Now: time.Now()}
+}
+
+// expectedOf returns what applications may rely on at a judged source. A new source sets the standard only once it
+// meets that of the former one, or an operator has accepted the difference.
+func (f *Fleet) expectedOf(source *Listed) health.Expected {
+	c := f.caseOf(source)
+	if source.Findings.Open().Contains(health.NoCertificate) {
+		return c.Expected
+	}
+	return c.Expects()
+}
+
+// rememberExpected stores expectedOf for a failover. The next survey repeats what fails.
+func (f *Fleet) rememberExpected(ctx context.Context, source *Listed) {
+	var value json.RawMessage
+	if e := f.expectedOf(source); e.UUID != "" {
+		value = meta.Encode(e)
+	}
+	if string(value) != string(f.Now().Values[formats.ExpectedKey]) {
+		_ = f.Store.PutIf(ctx, formats.ExpectedKey, value, func(now *roster.Roster) bool { return now.Idle() == nil })
+	}
 }
 
 // clients remembers when the leader has last seen each user in roster.ShutOutKey.

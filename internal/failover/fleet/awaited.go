@@ -26,6 +26,11 @@ import (
 // returnTime is how long failovers wait for the source at most.
 const returnTime = 5 * time.Minute
 
+// locksOut reports whether a finding means that applications cannot log in.
+func locksOut(f health.Finding) bool {
+	return f.ID == health.NoAccount || f.ID == health.LockedOut || f.ID == health.NoCertificate
+}
+
 // shutOutOf returns the accounts in use that cannot log in to a server, unless an operator has accepted that.
 func shutOutOf(l Listed) (accounts []string) {
 	for _, f := range l.Findings.Open() {
@@ -62,10 +67,10 @@ func shutsOut(l Listed, unseen []string) bool {
 	return len(shutOutOf(l)) > 0
 }
 
-// otherSettingsOf returns the differences in the settings of a replica that refuse a switchover.
+// otherSettingsOf returns the differences in the settings and certificates of a replica that refuse a switchover.
 func otherSettingsOf(l Listed) (texts []string) {
 	for _, f := range l.Findings.With(health.BlocksSwitchover) {
-		if f.ID == health.OtherSettings {
+		if f.ID == health.OtherSettings || f.ID == health.NoCertificate {
 			texts = append(texts, f.Text)
 		}
 	}
@@ -80,8 +85,7 @@ func isWorseThanWaiting(l Listed, unseen []string) bool {
 // needsWait reports whether that is so for a replica that has no other obstacle to a handover.
 func needsWait(l Listed, source instance.State) bool {
 	other := func(f health.Finding) bool {
-		return !slices.Contains([]string{health.NoAccount, health.LockedOut, health.OtherSettings}, f.ID) &&
-			!f.Has(health.Suspect)
+		return !locksOut(f) && f.ID != health.OtherSettings && !f.Has(health.Suspect)
 	}
 	return !l.Source && !l.stopping && isWorseThanWaiting(l, unseenOf(l, source)) &&
 		!slices.ContainsFunc(l.Findings.With(health.BlocksSwitchover|health.BlocksFailover), other)

@@ -95,6 +95,7 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 	if link.Expiring != nil {
 		c.Expiring = link.Expiring(l.login.Address())
 	}
+	c.Shown, c.Expected = f.shownBy(l, link), f.Now().Expected()
 	c.HasEvents = l.Source && f.Now().Source.HasEvents()
 	if l.Source {
 		c.Inherited = lacksOf(f.Now().Lacks, l.Name)
@@ -129,6 +130,9 @@ func (r Reader) replicaCase(ctx context.Context, l *Listed, from origin) health.
 	}
 	c := r.fleet.caseOf(l)
 	c.Source, c.Final, c.Surplus = &from.state, from.lost, errant()
+	if !from.lost {
+		c.Expected = r.fleet.expectedOf(&from.Listed)
+	}
 	c.HasEvents, c.MovesScheduler = r.fleet.Now().Source.HasEvents(), r.fleet.MovesScheduler()
 	if zone := c.NeededZone(); zone != "" {
 		_ = r.On(ctx, l.login, func(conn mysqlctl.Conn) (err error) { // a failover tries each value again
@@ -215,7 +219,7 @@ func refusal(l *Listed, from origin, sw roster.Switch) error {
 	}
 	own := slices.DeleteFunc(l.Findings.With(from.blocks()), func(f health.Finding) bool {
 		return f.ID == health.OtherVersion && sw.Older ||
-			(f.ID == health.LockedOut || f.ID == health.NoAccount) && sw.LockOut ||
+			locksOut(f) && sw.LockOut ||
 			sw.Overrules(f.ID) ||
 			sw.Promoted && (f.ID == health.PriorityNever || f.ID == health.OtherSettings || f.Has(health.Suspect))
 	})

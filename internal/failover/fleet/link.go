@@ -3,6 +3,7 @@ package fleet
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"syscall"
 	"time"
@@ -36,6 +37,8 @@ type Link struct {
 	Users  []string
 	// Expiring returns that of health.Case for an address. It may be nil.
 	Expiring func(address string) time.Time
+	// Chain returns the certificates of the last login at an address. It may be nil.
+	Chain func(address string) (chain []*x509.Certificate, known bool)
 	// Followed reports that the leader receives the binlog. The leader may be another node.
 	Followed bool
 	// Diverged reports that the leader has stopped, and that a new history would let it continue.

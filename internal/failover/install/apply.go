@@ -26,6 +26,7 @@ func (p *plan) apply(ctx context.Context) error {
 		do      func(context.Context) error
 	}{
 		{true, "", func(context.Context) error { return p.write(p.keys) }},
+		{true, "", p.tellCertificate},
 		{p.announces, announceAction, func(ctx context.Context) error {
 			return p.Cluster.AnnounceKey(ctx, p.standing.listed.Name, p.certificate.fingerprint)
 		}},

@@ -31,11 +31,12 @@ func (f *facts) lookAtCA(ctx context.Context) (err error) {
 	if f.ca, err = f.Cluster.CA(ctx); err != nil {
 		return fmt.Errorf("ask the cluster for its CA: %w", err)
 	}
-	return nil
+	return f.lookAtSiteCertificate(ctx)
 }
 
 // planCA also serves a source, which may become a replica. It replaces the CA of a lost cluster.
 func (p *plan) planCA() {
+	p.planSiteCertificate()
 	if p.ca.PEM == "" {
 		return
 	}
@@ -44,10 +45,12 @@ func (p *plan) planCA() {
 		hostname, port = p.running("hostname"), p.running("port")
 	}
 	file := roster.CAFile{Server: roster.Machine(hostname, port), Path: p.caPath(), CA: p.ca.Key}
+	file.Clients = p.site.clientCAs()
 	if p.files[file.Path].Text != p.ca.PEM {
 		p.add(&p.keys, machine.File{Path: file.Path, Text: p.ca.PEM, Mode: 0o644}, p.ca.PEM)
 	}
-	if told := p.ca.Files.Of(p.standing.listed.Name, file.Server); told.Path != file.Path || told.CA != file.CA {
+	told := p.ca.Files.Of(p.standing.listed.Name, file.Server)
+	if told.Path != file.Path || told.CA != file.CA || told.Clients != file.Clients {
 		p.caFile = file
 		p.out.Actions = append(p.out.Actions, tellCAAction)
 	}

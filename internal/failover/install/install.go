@@ -24,6 +24,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/optionfile"
 	"kingbus/internal/mysql/service"
+	"kingbus/internal/settings/follow"
 )
 
 // The files in the include directory. The playbook of earlier releases has written all but addedFile.
@@ -71,6 +72,8 @@ type Cluster interface {
 	// CA returns the zero value if the node is too old for it.
 	CA(ctx context.Context) (ClusterCA, error)
 	PutCAFile(ctx context.Context, f roster.CAFile) error
+	Pins(ctx context.Context) (Pins, error)
+	PutAuthority(ctx context.Context, a follow.Authority) error
 }
 
 // Node is the kingbus node on this machine.

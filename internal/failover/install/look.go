@@ -54,6 +54,7 @@ type facts struct {
 	// ca is zero without a cluster. hostname is the one that the server will have.
 	ca       ClusterCA
 	hostname string
+	site     siteCertificate
 }
 
 // standing is what the cluster knows of the local server.

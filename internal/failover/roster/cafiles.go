@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/health"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -25,6 +26,9 @@ type CAFile struct {
 	Path   string `json:"path"`
 	// CA is the fingerprint of the CA's key.
 	CA string `json:"ca"`
+	// Clients has short fingerprints of the site's roots in the server's ssl_ca, with blanks between them. These CAs
+	// verify the certificates of clients. It is "" if they are unknown.
+	Clients string `json:"clients,omitempty"`
 }
 
 // Machine names a server by its variables hostname and port. No name of a managed server has a slash.
@@ -35,7 +39,7 @@ func (f CAFile) Check() error {
 	if !path.IsAbs(f.Path) || path.Base(f.Path) != mysqlctl.ClusterCAFile || len(f.Path) > 511 { // the limit of MySQL
 		return fmt.Errorf("the path %.80q must be absolute, and end with /%s", f.Path, mysqlctl.ClusterCAFile)
 	}
-	if f.Server == "" || len(f.Server) > 300 || f.CA == "" || len(f.CA) > 100 {
+	if f.Server == "" || len(f.Server) > 300 || f.CA == "" || len(f.CA) > 100 || len(f.Clients) > 8<<10 {
 		return fmt.Errorf("the file %.80q needs a server, and the fingerprint of its CA", f.Path)
 	}
 	return nil
@@ -59,6 +63,13 @@ func (all CAFiles) Of(names ...string) CAFile {
 func (r *Roster) CAFiles() (all CAFiles) {
 	lenient(r.Values[CAFilesKey], &all)
 	return all
+}
+
+// Expected returns what applications may have verified at the source. A recovery keeps it, because they expect the same
+// of a new server.
+func (r *Roster) Expected() (e health.Expected) {
+	lenient(r.Values[formats.ExpectedKey], &e)
+	return e
 }
 
 // PutCAFile replaces the file of a server.

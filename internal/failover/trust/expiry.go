@@ -23,8 +23,11 @@ func (t *Verifier) excuseExpiry(address string, chain []*x509.Certificate, err e
 	return nil
 }
 
-// noteEnd records when the certificate of a login expires, if a CA has to verify it.
+// noteEnd records when the certificate of a login expires, if a CA has to verify it, or may renew it.
 func (t *Verifier) noteEnd(address string, verified bool, chain []*x509.Certificate, roots *x509.CertPool) {
+	if a := t.authority(address); !verified && a.CA != "" && len(chain) > 0 && a.Key == wire.KeyFingerprint(chain[0]) {
+		verified, roots = true, a.Roots()
+	}
 	if verified {
 		t.ends.Store(address, wire.ValidUntil(chain, roots))
 	} else {

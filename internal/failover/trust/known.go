@@ -1,9 +1,6 @@
 package trust
 
 import (
-	"bytes"
-	"encoding/pem"
-
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
@@ -30,6 +27,9 @@ func (t *Verifier) Known() (known []archive.Server) {
 			s.CA = certificatesIn(src.TLSFiles.CA)
 		}
 		s.VerifyHost = s.CA != "" && src.TLS == wire.TLSVerifyIdentity
+		if a := t.authority(address); s.CA == "" && s.Key != "" && a.CA != "" {
+			s.CA, s.VerifyHost = a.CA, true
+		}
 		known = append(known, s)
 	}
 	servers, _ := t.servers() // the list of servers reports the error
@@ -49,14 +49,8 @@ func certificatesIn(path string) string {
 		return ""
 	}
 	text, _ := textfile.ReadPEM(path) // the logins of the node report the error
-	var out bytes.Buffer
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type == "CERTIFICATE" {
-			out.Write(pem.EncodeToMemory(block))
-		}
+	if out := wire.EncodeCertificates(wire.ParseCertificates(text)); len(out) <= maxCA {
+		return out
 	}
-	if out.Len() > maxCA {
-		return ""
-	}
-	return out.String()
+	return ""
 }

@@ -3,7 +3,6 @@
 package trust
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -27,6 +26,7 @@ import (
 // as the source that it would become. If it has never passed that check, its first key is pinned instead:
 // kingbus must still be able to fence such a server. A server's own CA always applies to the managing account.
 // The link accepts that CA in addition to its own rule, so a renewed certificate needs no change of the link.
+// Wherever a key is pinned, the site's CA may renew it: see follow.Authority.
 type Verifier struct {
 	follow *follow.Store
 	// link returns the settings of the link, for a login at an address.
@@ -38,6 +38,7 @@ type Verifier struct {
 	loaded     sync.Map // the last usable *tls.Config, by wire.TLSFiles
 	unverified sync.Map // by address, why a link would have refused a server at its last login
 	ends       sync.Map // by address, the time.Time at which a verified certificate expires
+	chains     sync.Map // by address, the certificates at the last login of the managing account
 }
 
 // New returns the Verifier of a node. servers returns the managed servers.
@@ -164,7 +165,7 @@ func (t *Verifier) managing(address string, target dialer.Target, f *logins.Foll
 	}
 	host, _, _ := net.SplitHostPort(address) // a malformed address gets no connection
 	out.Reconsider = func(chain []*x509.Certificate, err error) error { return t.excuseExpiry(address, chain, err) }
-	out.CheckKey = func(ctx context.Context, chain []*x509.Certificate) error {
+	check := func(ctx context.Context, chain []*x509.Certificate) error {
 		err := src.TLS.Verify(chain, link.RootCAs, host)
 		signed := err == nil && src.TLS > wire.TLSPinned || isSource && signedByCA(f, target.CA, address, chain)
 		err = t.excuseExpiry(address, chain, err)
@@ -181,7 +182,27 @@ func (t *Verifier) managing(address string, target dialer.Target, f *logins.Foll
 		}
 		return t.checkKey(ctx, follow.Shown{Address: address, Signed: signed}, chain)
 	}
+	out.CheckKey = func(ctx context.Context, chain []*x509.Certificate) error {
+		err := check(ctx, chain)
+		if err == nil {
+			t.chains.Store(address, chain)
+		}
+		return err
+	}
 	return out, nil
+}
+
+// Chain returns the certificates that a managed server has shown at its last login. It is empty without TLS.
+func (t *Verifier) Chain(address string) (chain []*x509.Certificate, known bool) {
+	last, _ := t.chains.Load(address)
+	chain, known = last.([]*x509.Certificate)
+	return chain, known
+}
+
+// authority returns the record whose CA may renew the pinned key at an address, or the zero value.
+func (t *Verifier) authority(address string) follow.Authority {
+	keys, _ := t.follow.Keys(address) // the logins report the error
+	return t.follow.Authorities().Of(address, keys.Key)
 }
 
 // RefusalOfLink returns why a link would have refused a managed server at its last login, or nil.
@@ -195,13 +216,14 @@ func (t *Verifier) RefusalOfLink(address string) error {
 func (t *Verifier) checkKey(ctx context.Context, shown follow.Shown, chain []*x509.Certificate) error {
 	if len(chain) > 0 {
 		shown.Key, shown.Temporary = wire.KeyFingerprint(chain[0]), isTemporary(chain[0])
+		shown.Chain = chain
 	}
 	return follow.Advise(t.follow.CheckKey(ctx, shown), t.NameAt(shown.Address))
 }
 
 // isTemporary reports whether a MariaDB without ssl_cert has made a certificate at its start.
 func isTemporary(cert *x509.Certificate) bool {
-	return cert.Subject.String() == "CN=MariaDB Server" && bytes.Equal(cert.RawIssuer, cert.RawSubject)
+	return cert.Subject.String() == "CN=MariaDB Server" && wire.SelfSigned(cert)
 }
 
 // Keys returns the remembered keys that apply, by address.

@@ -231,6 +231,7 @@ var serverRows = []Row{
 	{"unseen_rewind", Info, beats, "after a power loss, kingbus would not rewind this server by itself"},
 	{"not_imported", Warning, stops, "this replica lacks data that the source has loaded without a binlog"},
 	{"locked_out", Warning, stops, "some accounts cannot log in at this server, because it lacks their plugin"},
+	{"application_certificate", Warning, stops, "applications that rely on certificates cannot log in at this server"},
 	{"application_account", Warning, stops, "an application cannot log in with its account at this server"},
 	{"other_accounts", Warning, stops, "this replica's accounts or privileges differ from those of the source"},
 	{"accounts_not_compared", Info, beats, "kingbus could not compare the accounts of this server"},

@@ -7,6 +7,11 @@ func withShutOut(out Summary, f Facts) Summary {
 		out.Headline = "some applications cannot write to the source"
 		out.Writes = Writes{Code: WritesBlocked, Text: f.ShutOut, Next: repairAccount}
 	}
+	if out.Writes.Code == WritesFree && f.Certificate != "" { // kingbus cannot see whether applications verify
+		out.Headline += ", unless they rely on certificates"
+		out.Writes.Text += ". But at the source, " + f.Certificate
+		out.Writes.Next = "`kingbus check --goal failover` says how to repair the certificate, or to accept that"
+	}
 	return out
 }
 

@@ -46,6 +46,8 @@ type Facts struct {
 	Unblock string
 	// ShutOut is why an application of the former source cannot log in to this one, or "".
 	ShutOut string
+	// Certificate is why the source does not match the certificates of the former one, or "".
+	Certificate string
 	// Unseen means that the leader cannot read the source's variables now, or has not read them yet.
 	Unseen bool
 	// ClosedBy is the variable that makes the source refuse writes, or "". ClosedSince is when that was

@@ -42,6 +42,8 @@ type User struct {
 	Plugin string
 	// Replicates means that it has REPLICATION SLAVE, and no global privilege to write.
 	Replicates bool
+	// X509 means that it requires a client certificate.
+	X509 bool
 	// sums has a checksum of each aspect. It is 0 for a table without rows for the account.
 	sums [aspects]uint32
 }
@@ -158,7 +160,7 @@ func usersQuery(c Conn) string {
 	}
 	return briefly(c, strings.Join([]string{
 		"user AS compared", "host", locked, "password_expired = 'Y'", "repl_slave_priv = 'Y' AND insert_priv = 'N'",
-		"plugin", checksum("plugin, ssl_type"),
+		"plugin", "ssl_type IN ('X509', 'SPECIFIED')", checksum("plugin, ssl_type"),
 		"IF(plugin IN ('mysql_native_password', 'ed25519'), CRC32(SHA2(authentication_string, 256)), " +
 			"LENGTH(authentication_string) > 0)",
 		checksum("max_questions, max_updates, max_connections, max_user_connections"),
@@ -173,7 +175,7 @@ func sumOf(text []byte) uint32 {
 }
 
 func (s *State) readUsers(ctx context.Context, c Conn) error {
-	const fields = 6
+	const fields = 7
 	s.Users = UserTable{}
 	if !s.Controllable() {
 		s.Known &^= Users
@@ -195,6 +197,7 @@ func (s *State) readUsers(ctx context.Context, c Conn) error {
 		}
 		u := User{Name: string(row[0]), Host: strings.ToLower(string(row[1])), Plugin: string(row[5])}
 		u.Locked, u.Expired, u.Replicates = sumOf(row[2]) == 1, sumOf(row[3]) == 1, sumOf(row[4]) == 1
+		u.X509 = sumOf(row[6]) == 1
 		for a := range DatabaseGrants {
 			u.sums[a], t.known[a] = sumOf(row[fields+a]), true
 		}

@@ -223,17 +223,10 @@ func KeyFingerprint(cert *x509.Certificate) string {
 	return fmt.Sprintf("sha256:%x", sha256.Sum256(cert.RawSubjectPublicKeyInfo))
 }
 
-// verifyName checks that a certificate was issued for the host. Like MySQL's clients
-// (X509_check_host), it uses the common name if the certificate has no alternative names at all.
-// Certificates for databases are often made by hand in this way. A common name may not have
-// wildcards.
+// verifyName checks that a certificate was issued for the host. Without alternative names, the common name counts.
 func verifyName(cert *x509.Certificate, name string) error {
 	err := cert.VerifyHostname(name)
-	if err == nil {
-		return nil
-	}
-	noSAN := len(cert.DNSNames)+len(cert.IPAddresses)+len(cert.EmailAddresses)+len(cert.URIs) == 0
-	if noSAN && name != "" && strings.EqualFold(cert.Subject.CommonName, name) {
+	if len(cert.DNSNames)+len(cert.IPAddresses) == 0 && HasName(Names(cert), name) {
 		return nil
 	}
 	return err

@@ -3,6 +3,7 @@ package follow
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/input"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -165,6 +167,8 @@ type Shown struct {
 	Temporary bool
 	// Link means that the login has the settings of the link to the source.
 	Link bool
+	// Chain has the server's certificates. If an Authority of the remembered key verifies them, they count as Signed.
+	Chain []*x509.Certificate
 }
 
 // after returns the pins after a login, or why the server gets no password.
@@ -200,10 +204,20 @@ func (s *Store) CheckKey(ctx context.Context, shown Shown) error {
 	trusted := false
 	decide := func(now meta.Settings) (map[string]json.RawMessage, error) {
 		p, err := s.pinsAt(now, shown.Address)
+		shown, by := shown, Authority{}
+		if pinned := p.keys().Key; shown.Key != pinned {
+			by = authoritiesIn(now).Of(p.address, pinned)
+		}
+		renewed := by.Verifies(p.address, shown.Chain)
+		shown.Signed = shown.Signed || renewed
 		next, refused := p.after(shown)
 		err = cmp.Or(err, refused)
 		trusted = err == nil && (shown.Signed || p.keys().Key != "")
-		return p.change(next), err
+		values := p.change(next)
+		if renewed { // the CA stays with the pin
+			values[AuthoritiesKey] = withAuthority(now, Authority{shown.Key, wire.Names(shown.Chain[0]), by.CA})
+		}
+		return values, err
 	}
 	if values, err := decide(s.settings.Settings()); err != nil || len(values) == 0 {
 		return err

@@ -136,7 +136,9 @@ func startPools(t *testing.T, c *rig.Cluster) *pools {
 	p := &pools{t: t, cluster: c, names: []string{"go"}, haproxy: binary, address: freeAddress(t)}
 	ca := p.create("ca.pem")
 	p.recipe.CA = ca.Name()
-	pairs := []string{"127.0.0.1:3306", p.address}
+	pairs := []string{ // what the page says for servers with self-signed certificates
+		"mysql.corp:3306", p.address, "tls=true", "tls=skip-verify", "verify-full", "trust", "VERIFY_CA", "REQUIRED",
+	}
 	for i, name := range c.Names { // the nodes of tests have no TLS at their HTTP API
 		n, host := c.Nodes[name], []string{"db1:6446", "r1:6446", "k3:6446"}[i]
 		proxy := httputil.NewSingleHostReverseProxy(

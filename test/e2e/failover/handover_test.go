@@ -41,17 +41,24 @@ func TestHandover(t *testing.T) {
 
 // startPair starts a node that manages the source db1 and its replica db2.
 func startPair(t *testing.T, o mysqltest.Options) (n *rig.Node, one, two *mysqltest.Instance) {
-	dir, grants := rig.Dir(t), instance.ManageGrants+", SYSTEM_USER"
+	dir := rig.Dir(t)
 	o.Name = "db1"
 	one = rig.StartSource(t, dir, o)
 	o.Name = "db2"
 	two = mysqltest.Start(t, o)
-	if o.Flavour.MariaDB() {
+	return managePair(t, dir, one, two, o.Flavour.MariaDB()), one, two
+}
+
+// managePair is startPair for servers that run.
+func managePair(t *testing.T, dir string, one, two *mysqltest.Instance, maria bool, settings ...string) *rig.Node {
+	grants := instance.ManageGrants + ", SYSTEM_USER"
+	if maria {
 		grants = instance.MariaManageGrants
 	} else {
 		rig.Execute(t, one, "SET GLOBAL rpl_semi_sync_source_enabled = ON")
 	}
-	n = rig.NewForwardingCluster(t, dir, one, 1, "--failover=auto", "--failover-delay=1h").AwaitLeader()
+	settings = append(settings, "--failover=auto", "--failover-delay=1h")
+	n := rig.NewForwardingCluster(t, dir, one, 1, settings...).AwaitLeader()
 	secret := rig.PasswordFile(t, dir)
 	for _, inst := range []*mysqltest.Instance{one, two} {
 		manager := mysqltest.User{Name: "manager", Password: rig.Password, Grants: grants}
@@ -66,7 +73,7 @@ func startPair(t *testing.T, o mysqltest.Options) (n *rig.Node, one, two *mysqlt
 		"GRANT INSERT ON d.* TO app")
 	n.Insist("server", "rejoin", "db2")
 	rig.AwaitValue(t, two, "SELECT COUNT(*) FROM mysql.db WHERE user = 'app'", "1")
-	return n, one, two
+	return n
 }
 
 // migrate runs a series of short DDL statements, and then a write that takes some seconds.

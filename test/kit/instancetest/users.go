@@ -11,6 +11,7 @@ import (
 type User struct {
 	Name, Host, Plugin string
 	Locked, Replicates bool
+	X509               bool
 	// Grants stands for its privileges on databases. 0 is none.
 	Grants int
 }
@@ -24,10 +25,11 @@ func (s *Server) users(sql string) (columns []string, rows [][]string) {
 	switch {
 	case strings.Contains(sql, " user AS compared, "):
 		for _, u := range s.Users {
-			rows = append(rows,
-				[]string{u.Name, u.Host, flag[u.Locked], "0", flag[u.Replicates], u.Plugin, "1", "1", "1", "1"})
+			rows = append(rows, []string{
+				u.Name, u.Host, flag[u.Locked], "0", flag[u.Replicates], u.Plugin, flag[u.X509], "1", "1", "1", "1",
+			})
 		}
-		return strings.Fields("compared host locked expired replicates plugin login secret limits global"), rows
+		return strings.Fields("compared host locked expired replicates plugin x509 login secret limits global"), rows
 	case strings.Contains(sql, " AS grants FROM "):
 		for _, u := range s.Users {
 			if u.Grants != 0 && strings.Contains(sql, " FROM mysql.db ") {
