@@ -26,7 +26,7 @@ typing() {
 	case $words in
 	*' --password-file '*) ;;
 	*' user add '*) account=${words#* user add } account=${account%% *} ;;
-	*' restore table '*'--user dba '* | *' server prepare '*'--user dba '*) account=dba ;;
+	*' restore table '*'--user dba '* | *' server prepare '*'--user dba '* | *' rotate-password --user dba '*) account=dba ;;
 	esac
 	if [ -z "${account:-}" ]; then
 		command "$@"

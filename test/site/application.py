@@ -1,6 +1,7 @@
 """Commits about 20 orders a second, and appends the id and the time of each confirmed one to ./ledger.
 
-./target has the host to connect to. Without that file, the application waits.
+./target has the host to connect to. Without that file, the application waits. With ./ca.pem, it verifies
+the server.
 """
 
 import itertools
@@ -16,9 +17,10 @@ tls = {"check_hostname": False} if sys.argv[1] == "mysql" else None
 
 
 def write(host, ledger):
+    ssl = {"ca": "ca.pem"} if pathlib.Path("ca.pem").exists() else tls
     # PyMySQL has no time limit for the login alone.
     with pymysql.connect(
-        host=host, user="shop", password="shop-secret", database="shop", ssl=tls,
+        host=host, user="shop", password="shop-secret", database="shop", ssl=ssl,
         connect_timeout=2, read_timeout=15, write_timeout=15,
     ) as connection:
         while target.read_text().strip() == host:

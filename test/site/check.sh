@@ -2,13 +2,14 @@
 # Runs the life of a small site with bin/kingbus and the Ansible collection: `make machines-check`. It prints
 # the commands, pauses and notifications of each step, and judges no duration.
 #
-#	test/site/check.sh [distribution|address|mariadb|mysql|interrupted|replica|upgrade-mariadb[-VERSION]|upgrade-mysql[-VERSION]]…
+#	test/site/check.sh [distribution|address|SERVER|month-SERVER|interrupted|replica|upgrade-SERVER[-VERSION]]…
 #
-# The first four are the default. An upgrade starts from 0.6.0, unless it names a later release.
+# SERVER is mariadb or mysql. The first four are the default, with both servers.
+# An upgrade starts from 0.6.0, unless it names a later release.
 # With KEEP=1, a failed site stays up for site.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-[ $# -gt 0 ] || set -- distribution address mariadb mysql
+[ $# -gt 0 ] || set -- distribution address mariadb mysql month-mariadb month-mysql
 command -v ansible-playbook >/dev/null || { echo 'site: install ansible-core' >&2; exit 1; }
 
 name=check-$$ work=$(mktemp -d) version=$(bin/kingbus --version | cut -d ' ' -f 2)
@@ -40,6 +41,9 @@ for part; do
 	elif [[ $part == @(interrupted|replica) ]]; then
 		site up mariadb "$work/kingbus.deb"
 		site in source test/site/life.sh "$part"
+	elif [[ $part == month-* ]]; then
+		site up "${part#month-}" "$work/kingbus.deb"
+		site in source test/site/life.sh month
 	elif [[ $part == upgrade-* ]]; then
 		IFS=- read -r _ server release <<<"$part"
 		build_old "${release:-0.6.0}"

@@ -1,6 +1,6 @@
 # For site.sh: the hosts, and what can happen to them. These functions run inside of a site.
 
-address=([db1]=1 [r1]=2 [k3]=3 [app]=4 [control]=100)
+address=([db1]=1 [r1]=2 [k3]=3 [app]=4 [db2]=5 [control]=100)
 
 # start_site DEB [HOST…]
 start_site() {
@@ -55,7 +55,7 @@ new_machine() {
 			rm -r "/mnt/over/$name" "/mnt/$name.pid"
 		fi
 		debian=$images/base
-		[[ $name != @(db1|r1) ]] || debian=$images/$server
+		[[ $name != @(db1|r1|db2) ]] || debian=$images/$server
 		create "$name"
 		configure "$name"
 	done

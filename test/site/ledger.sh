@@ -1,6 +1,7 @@
 # For life.sh: the application on the host app, and the comparison of its ledger with the servers.
 
-ledger=/mnt/app/root/ledger
+ledger=/mnt/app/root/ledger balancer=127.0.0.1
+[ ! -e /mnt/app/root/ca.pem ] || balancer=mysql.corp
 
 start_application() {
 	sql db1 "CREATE DATABASE shop; CREATE TABLE shop.orders (id BIGINT PRIMARY KEY, at TIMESTAMP DEFAULT NOW());
@@ -45,5 +46,5 @@ same_data() {
 compare() {
 	rm /mnt/app/root/target
 	await same_data "$@"
-	write_to 127.0.0.1
+	write_to "$balancer"
 }

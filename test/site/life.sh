@@ -1,6 +1,6 @@
 # For check.sh: what a small team does with docs/ansible.md, while its application writes. To run single steps:
 #
-#	test/site/site.sh in SITE source test/site/life.sh all|interrupted|replica|way-back|STEP…
+#	test/site/site.sh in SITE source test/site/life.sh all|interrupted|replica|way-back|month|STEP…
 
 steps=(set_up_with_mistakes run_again refuse_difference patch_machines reinstall_package reboot_source stop_all
 	stop_without_node lose_source replace_machine run_again lose_all run_again)
@@ -9,6 +9,7 @@ steps=(set_up_with_mistakes run_again refuse_difference patch_machines reinstall
 . "$repository/test/site/past.sh"
 . "$repository/test/site/interrupt.sh"
 . "$repository/test/site/upgrade.sh"
+. "$repository/test/site/month.sh"
 mkdir -p /mnt/operator
 cd /mnt/operator
 
@@ -31,7 +32,7 @@ play() {
 # ask EXPRESSION COMMAND… prints a Python expression, in which r is the result of a command of kingbus.
 ask() { on k3 kingbus "${@:2}" --json | python3 -c "import json, sys; r = json.load(sys.stdin); print($1)"; }
 source_host() { ask 'next(s["name"] for s in r if s["source"])' server list; }
-running_servers() { for name in db1 r1; do is_off $name || echo $name; done; }
+running_servers() { for name in db1 r1 db2; do is_off $name || echo $name; done; }
 await_protection() { await on k3 kingbus check --goal no-loss,failover,recovery; }
 
 install_collection() {
@@ -251,6 +252,7 @@ recover_source() {
 [ "$1" != interrupted ] || set -- set_up_interrupted run_again reinstall_package
 [ "$1" != replica ] || set -- set_up_with_replica run_again reinstall_package
 [ "$1" != way-back ] || set -- "${upgrade_steps[@]}"
+[ "$1" != month ] || set -- "${month_steps[@]}"
 [ -e $ledger ] || begin
 for step; do
 	say "${step//_/ }"
