@@ -96,7 +96,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Longer than drain-timeout and shutdown-timeout together.
+      # Longer than twice drain-timeout, plus shutdown-timeout.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true

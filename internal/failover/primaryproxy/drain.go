@@ -51,14 +51,19 @@ func stopSchedule(limit time.Duration) schedule {
 }
 
 // Drain stops listening, and drains the connections. It returns when none is left, after limit, or when ctx ends.
-// The other connections go on until Serve ends.
+// A stall can use up the limit, so an open COMMIT or clean-up doubles it. The other connections go on until Serve ends.
 func (f *Forwarder) Drain(ctx context.Context, limit time.Duration) {
 	f.drain()
 	f.stopping.Store(&drain{stopSchedule(limit), time.Now()})
 	if open, _ := f.unfinished(); len(open) > 0 {
 		f.log.Info("waiting for the statements of applications to finish", "connections", len(open), "limit", limit)
 	}
-	if left := f.Await(ctx, limit).Sessions; len(left) > 0 {
+	unfinished := f.Await(ctx, limit)
+	if unfinished.Commits > 0 {
+		f.log.Info("waiting once more, because commits are still open", "connections", unfinished.Commits)
+		unfinished = f.Await(ctx, limit)
+	}
+	if left := unfinished.Sessions; len(left) > 0 {
 		f.log.Warn("cutting off connections of applications whose statements have not finished; they may still commit",
 			"connections", len(left), "connection_ids", left[:min(len(left), 20)],
 			"next_step", "check whether a client has repeated its write; to wait longer, raise drain-timeout")

@@ -48,6 +48,18 @@ func TestDrain(t *testing.T) {
 	}
 }
 
+// TestDrainOfCommit: a stop waits once more for a COMMIT that a stall has delayed beyond the limit.
+func TestDrainOfCommit(t *testing.T) {
+	log := audittest.New()
+	source, f := listen(t), New(Config{Log: slog.New(slog.NewTextHandler(log, nil)), Login: noLogin, Prover: exempt})
+	f.Target(source.Addr().String())
+	address, _ := serve(t, f)
+	client, server := loggedIn(t, address, source)
+	send(t, client, server, packet(3, 1+len("COMMIT")))
+	f.Drain(t.Context(), 50*time.Millisecond)
+	log.Want(t, "commits are still open", "connections=1")
+}
+
 // TestDrainEnds: a statement cannot delay the stop beyond the limit, and a client without a source learns why.
 func TestDrainEnds(t *testing.T) {
 	log := audittest.New()

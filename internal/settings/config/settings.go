@@ -446,7 +446,8 @@ func processSettings() []Setting {
 		},
 		{
 			Key: "drain-timeout", Value: "DURATION", Default: "5s",
-			Help: "how long a stop first waits for the connections of --primary-listen to fall silent; 0 = not at all",
+			Help: "how long a stop first waits for the connections of --primary-listen to fall silent, and then " +
+				"once more for open commits; 0 = not at all",
 			set:  input.DurationField(func(c *Config) *time.Duration { return &c.DrainTimeout }, 0, time.Hour),
 		},
 		{

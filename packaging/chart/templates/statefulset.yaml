@@ -42,7 +42,7 @@ spec:
       {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Longer than drain-timeout and shutdown-timeout together.
+      # Longer than twice drain-timeout, plus shutdown-timeout.
       terminationGracePeriodSeconds: {{ include "kingbus.stopDelay" . | int | add 30 }}
       {{- include "kingbus.pod" . | nindent 6 }}
       affinity:
