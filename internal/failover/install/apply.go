@@ -77,6 +77,9 @@ func (p *plan) write(files []machine.File) error {
 func (p *plan) writeOptions(ctx context.Context) error {
 	err := p.write(p.options)
 	for _, path := range p.obsolete {
+		if err == nil && isCopy(path) {
+			p.Say("remove " + path)
+		}
 		if err == nil {
 			err = machine.Remove(path)
 		}
