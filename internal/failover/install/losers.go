@@ -60,8 +60,8 @@ type Loser struct {
 
 // needed matches the variables that kingbus sets for safety, besides those that sysvar knows as such.
 var needed = regexp.MustCompile(`^((super_)?read_only|rpl_semi_sync_.*|gtid_mode|server_id|skip_slave_start|` +
-	`init_slave|(replica|slave)_(net_timeout|preserve_commit_order)|relay_log_recovery|binlog_row_(metadata|value_options)|` +
-	`sync_binlog|innodb_flush_log_at_trx_commit)$`)
+	`init_slave|(replica|slave)_(net_timeout|preserve_commit_order)|relay_log_recovery|` +
+	`binlog_row_(metadata|value_options)|sync_binlog|innodb_flush_log_at_trx_commit)$`)
 
 // Losing returns the operator's lines that a file of kingbus or a persisted variable overrides. It reads the files
 // that this process may read, and runs no binary. persisted is performance_schema.persisted_variables.
