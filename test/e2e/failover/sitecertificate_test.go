@@ -183,7 +183,7 @@ func siteCertificates(t *testing.T, units string, o mysqltest.Options) {
 	writes()
 	reports("")
 
-	rig.Execute(t, one.Instance, "CREATE USER tool REQUIRE X509")
+	rig.Execute(t, one.Instance, "GRANT SELECT ON mysql.* TO manager; CREATE USER tool REQUIRE X509")
 	reports("")
 	generated := nobody.CA(t, "MySQL_Server_Auto_Generated_CA_Certificate")
 	two.write(generated.Server(t, "127.0.0.1"), generated)
