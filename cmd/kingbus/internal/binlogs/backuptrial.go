@@ -35,8 +35,8 @@ func (r *backupCreation) try(ctx context.Context, settings config.Archive) error
 	defer cancel()
 	guard, err := r.tryArchive(short, settings)
 	if err != nil && (short.Err() != nil || errors.As(err, new(*net.OpError))) {
-		fmt.Fprintf(r.p.Warnings(), "warning: the archive does not respond, so no login was tried: %s\n",
-			cli.Printable(err.Error()))
+		cause, _, _ := strings.Cut(err.Error(), "\n") // the rest is the last attempt of the store's client
+		fmt.Fprintf(r.p.Warnings(), "warning: no login was tried, because %s\n", cli.Printable(cause))
 		return nil
 	}
 	if err != nil {
@@ -64,7 +64,7 @@ func (r *backupCreation) tryArchive(ctx context.Context, settings config.Archive
 	}
 	upload, err := backups.New(to).Begin(ctx, r.unencrypted)
 	if err != nil {
-		return nil, fmt.Errorf("the archive: %w", err)
+		return nil, fmt.Errorf("the archive cannot be used: %w", err)
 	}
 	upload.Cancel(ctx)
 	return r.findServers(ctx, to)
