@@ -125,8 +125,13 @@ func (w *world) awaitEndOfPause() {
 func (w *world) expectNamed(code verdict.WritesCode) {
 	w.awaitEndOfPause()
 	time.Sleep(2 * surveyEvery)
-	s := verdict.Summarize(w.leading().monitor.Facts(), verdict.Situation{})
-	w.expect(s.Writes.Code == code && strings.Contains(s.Writes.Text, "erp@%"), "%s: %+v", s.Headline, s.Writes)
+	facts := w.leading().monitor.Facts()
+	s := verdict.Summarize(facts, verdict.Situation{})
+	text, want := s.Writes.Text, "erp@%"
+	if code == verdict.WritesFree { // for an unused account, only a finding names the plugin
+		text, want = fmt.Sprint(facts.Findings), "different there: pam"
+	}
+	w.expect(s.Writes.Code == code && strings.Contains(text, want), "%s: %+v: %s", s.Headline, s.Writes, text)
 }
 
 func (w *world) returnsInTime(ctx context.Context, source *machine) {
@@ -138,6 +143,7 @@ func (w *world) returnsInTime(ctx context.Context, source *machine) {
 
 func (w *world) operatorEndsWait(ctx context.Context, source *machine) {
 	w.stopDespiteRefusal(ctx, source)
+	w.awaitOneLeader()
 	sw := w.finish(ctx, roster.Switch{Failover: true, Seconds: 60})
 	w.expect(sw.Step == roster.StepDone, "the operator's failover: %+v", sw)
 	w.expectNamed(verdict.WritesBlocked)
