@@ -156,8 +156,9 @@ func outsideHistory(c *Case) Findings {
 func notImported(c *Case) Findings {
 	lacks := c.Imported.Subtract(c.Executed)
 	return when(!lacks.IsEmpty(), Finding{
-		Text: "it lacks transactions that the source has imported, and that are in no binlog: " + lacks.Line(),
-		Next: "load the same dump on it, or copy the source's data to it",
+		Text:  "it lacks transactions that the source has imported, and that are in no binlog: " + lacks.Line(),
+		Next:  "load the same dump on it, or copy the source's data to it",
+		Lacks: c.lacks(lacksImport, lacks.String()),
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/sysvar"
 )
@@ -27,6 +28,7 @@ type Lack struct {
 	// Has is the server's result of Lack.At.
 	Has string `json:"has,omitempty"`
 	// From is the source that had it. Was is the value of a variable there, unless that is long or secret.
+	// For a plugin, it has the accounts that need it.
 	From string `json:"from,omitempty"`
 	Was  string `json:"was,omitempty"`
 }
@@ -37,6 +39,7 @@ const (
 	LacksEvent    = "scheduled events"
 	lacksAccount  = "accounts"
 	lacksLogin    = "authentication plugins"
+	lacksImport   = "imported transactions"
 )
 
 // MaxLacks limits the lacks of one finding.
@@ -54,6 +57,9 @@ func (l Lack) At(s *instance.State) (sum string, known bool) {
 		has, known = s.Users.Find(l.Name[:at], strings.TrimPrefix(l.Name[at:], "@")), s.Knows(instance.Users)
 	case lacksLogin:
 		has, known = slices.Contains(s.Logins, l.Name), s.Knows(instance.Plugins)
+	case lacksImport:
+		imported, _ := gtid.ParseSet(l.Name) // it is the text of a set
+		has, known = imported.Subtract(s.Executed).IsEmpty(), s.Knows(instance.GTIDs)
 	default:
 		_, known = s.Inventory.Lists[kind]
 		has = s.Inventory.Has(kind, l.Name)
@@ -76,6 +82,8 @@ func (c *Case) lacks(kind string, names ...string) (all []Lack) {
 		was := c.Source.Variables[name]
 		if kind == LacksVariable && len(was) <= maxValue && !sysvar.Is(name, sysvar.Secret) {
 			l.Was = was
+		} else if kind == lacksLogin {
+			l.Was = some(c.Stranded[name])
 		}
 		all = append(all, l)
 	}
@@ -98,7 +106,9 @@ func leftBehind(c *Case) (all Findings) {
 		f, kind := &all[i], all[i].Lacks[0].Kind
 		var names []string
 		for _, l := range f.Lacks {
-			if l.Was != "" {
+			if kind == lacksLogin {
+				l.Name += " (for " + l.Was + ")"
+			} else if l.Was != "" {
 				l.Name += " (was " + instance.Literal(l.Was) + ")"
 			}
 			names = append(names, l.Name)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -19,6 +20,7 @@ func TestLeftBehind(t *testing.T) {
 	functions := func(names ...string) func(*instance.State) {
 		return func(s *instance.State) { s.Inventory.Lists = map[instance.Kind][]string{"loadable functions": names} }
 	}
+	imported, _ := gtid.ParseSet(uuid + ":7")
 	for _, tc := range []struct {
 		id, want        string
 		source, replica func(*instance.State)
@@ -31,6 +33,8 @@ func TestLeftBehind(t *testing.T) {
 			"binlog_row_metadata", "'FULL'",
 			variable("binlog_row_metadata", "FULL"), variable("binlog_row_metadata", "MINIMAL"),
 		},
+		{"other_events", "(was 'OFF')", variable(scheduler, "OFF"), variable(scheduler, "ON")},
+		{NotImported, uuid + ":7", func(s *instance.State) { s.Executed = imported }, func(*instance.State) {}},
 		{"other_installed", "soundex2", functions("soundex2"), functions()},
 		{"other_accounts", "app@%", account(instance.User{Name: "app", Host: "%"}), func(*instance.State) {}},
 		{
@@ -44,6 +48,10 @@ func TestLeftBehind(t *testing.T) {
 		s := newSite(true)
 		s.judge(t)
 		c := s.Case
+		c.HasEvents = true
+		if tc.id == NotImported {
+			c.Imported = imported
+		}
 		tc.source(c.Source)
 		tc.replica(&c.State)
 		for _, f := range Judge(c) {

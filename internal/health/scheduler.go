@@ -34,6 +34,7 @@ func otherEvents(c *Case) Findings {
 		return when(runs, Finding{
 			Text: "a promotion would start events that do not run at the source, because its event_scheduler is ON",
 			Next: "disable these events at the source, or give both servers the same value", Detail: "ON",
+			Lacks: c.lacks(LacksVariable, scheduler),
 		})
 	case runs:
 		f := c.setting(scheduler, "OFF", "events of the source also run at this replica: "+some(shared))

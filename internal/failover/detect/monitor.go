@@ -287,6 +287,7 @@ func (m *Monitor) Facts() verdict.Facts {
 		scarce = textOf(f.Findings, health.LowQuota, source.Name)
 	}
 	f.Ports, f.ShutOut = m.uncheckedPorts(scarce), textOf(f.Findings, health.NoAccount, source.Name)
+	f.LeftBehind = textOf(f.Findings, health.LeftBehind, source.Name)
 	f.Awaited, f.Certificate = now.Pause.Awaited(source.Name), textOf(f.Findings, health.NoCertificate, source.Name)
 	switch stop, stopped := now.Source.Shutdown(source.UUID); {
 	case seen.Shutdown, stopped && !stop.Read:

@@ -44,8 +44,9 @@ type Facts struct {
 	Short bool
 	// Unblock is the SQL with which the source admits blocked hosts again.
 	Unblock string
-	// ShutOut is why an application of the former source cannot log in to this one, or "".
-	ShutOut string
+	// ShutOut is why an application of the former source cannot log in to this one, or "". LeftBehind says
+	// what else it lacks of a former source, or is "".
+	ShutOut, LeftBehind string
 	// Certificate is why the source does not match the certificates of the former one, or "".
 	Certificate string
 	// Unseen means that the leader cannot read the source's variables now, or has not read them yet.

@@ -54,8 +54,8 @@ func (x *site) expectWarnings(o opinion) {
 		if len(x.past) > 0 && (remark.ID == "other_variables" || remark.ID == "other_installed") {
 			continue // many traits are such differences
 		}
-		if remark.ID == "shared_file_system" || remark.ID == "never_compared" {
-			continue // the node and the servers use one temporary directory, and no test compares them
+		if remark.ID == "shared_file_system" || remark.ID == "never_compared" || remark.ID == "machine_unknown" {
+			continue // the node and the servers use one temporary directory and no systemd, and no test compares them
 		}
 		if remark.ID != health.StartsApplier { // these servers keep the configuration of 0.6.0
 			x.t.Errorf("prepare has left out grants: %+v", remark)
