@@ -26,6 +26,7 @@ const unknownPart = "\x00"
 var (
 	formatVerb   = regexp.MustCompile(`%(\[\d\])?[-+.\d]*[sdvq]`)
 	quotedAdvice = regexp.MustCompile("`kingbus ([^`]+)`")
+	remotePipe   = regexp.MustCompile(` \| ssh \S+ kingbus `)
 )
 
 // textOf returns the text of a string expression.
@@ -52,7 +53,7 @@ func commandsIn(file *ast.File) (commands []string) {
 			}
 		case *ast.BinaryExpr, *ast.BasicLit:
 			for _, found := range quotedAdvice.FindAllStringSubmatch(textOf(n.(ast.Expr)), -1) {
-				commands = append(commands, found[1])
+				commands = append(commands, remotePipe.Split(found[1], -1)...)
 			}
 			return false
 		}

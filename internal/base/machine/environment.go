@@ -46,7 +46,7 @@ var (
 	exportRE = regexp.MustCompile(`^export[ \t]+`)
 	// plainValueRE matches the values that a shell and systemd read alike: one word, or one pair of quotes, in which
 	// the shell expands nothing.
-	plainValueRE = regexp.MustCompile(`(?s)^(?:[^\s'"\\$;&|<>()` + "`" + `]*|'[^']*'|"(?:[^"\\$` + "`" + `]|\\.)*")[ \t]*$`)
+	plainValueRE = regexp.MustCompile(`(?s)^(?:[^\s'"\\$;&|<>()\x60]*|'[^']*'|"(?:[^"\\$\x60]|\\.)*")[ \t]*$`)
 )
 
 // TypedVariables is Variables for a file that a person has written, perhaps for a shell. It accepts a leading

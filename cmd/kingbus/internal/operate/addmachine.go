@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kingbus/cmd/kingbus/internal/cli"
@@ -36,11 +37,12 @@ func afterRemove(ctx context.Context, c *cli.Client, name string, removed fleet.
 		lines = append(lines, "the backup timer has a fixed list of servers. To let it follow the cluster, run "+
 			"`kingbus backup schedule --replace from` on each machine that has one")
 	}
-	if _, port, err := net.SplitHostPort(c.Local.Admin.Listen); err == nil {
+	_, port, err := net.SplitHostPort(c.Local.Admin.Listen)
+	if err == nil && port != strconv.Itoa(cli.DefaultAdminPort) {
 		here = net.JoinHostPort(here, port)
 	}
 	return append(lines, "to replace it with a new MACHINE, follow docs/add-machine.md, which begins with "+
-		"`kingbus node token | ssh MACHINE "+cli.JoinLine(here)+"`")
+		"`kingbus node token | ssh MACHINE kingbus join "+input.Shell(here)+"`")
 }
 
 // AfterJoin returns the next step on a new node whose machine, host, has a server that is still to become a
