@@ -160,7 +160,7 @@ func (f *findings) setups(c Cluster) {
 	remark(len(silent) == 0 && len(unknown) > 0 && voters == 2, health.Finding{
 		ID:   "machine_incomplete",
 		Text: "the cluster has only two voters, and no node on the machine of " + someOf(unknown),
-		Next: "make that machine a node with `kingbus join`: see docs/add-machine.md",
+		Next: "make that machine a node, with the first command of docs/add-machine.md",
 	})
 	// With recent backups, the site has a backup machine, or a job of its own.
 	a := c.Archive
