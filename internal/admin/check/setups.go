@@ -140,7 +140,8 @@ func (f *findings) setups(c Cluster) {
 		}
 	}
 	remark := func(applies bool, found health.Finding) {
-		if found.Effects = health.Remark; applies {
+		found.Effects = health.Remark
+		if applies {
 			f.warn(found)
 		}
 	}

@@ -143,7 +143,11 @@ func plannedStops(t *testing.T, o mysqltest.Options) {
 	if err := <-ended; (err != nil) != outlasts {
 		t.Errorf("the migration has ended with %v", err)
 	}
-	rig.AwaitValue(t, one, "SELECT COUNT(*) FROM blog.m19", map[bool]string{false: "1", true: "0"}[outlasts])
+	rows := "1"
+	if outlasts {
+		rows = "0"
+	}
+	rig.AwaitValue(t, one, "SELECT COUNT(*) FROM blog.m19", rows)
 	book.AwaitNext()
 	repeaters.Check(one, "a handover during a long write")
 	awaitCandidate("db2")

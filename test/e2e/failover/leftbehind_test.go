@@ -26,7 +26,8 @@ func TestLeftBehind(t *testing.T) {
 			r, err := c.report()
 			var got []string
 			for _, f := range r.Warnings {
-				if _, names, _ := strings.Cut(f.Text, ": "); f.ID == health.LeftBehind && f.Server == two.Name {
+				_, names, _ := strings.Cut(f.Text, ": ")
+				if f.ID == health.LeftBehind && f.Server == two.Name {
 					got = append(got, names)
 				}
 			}
