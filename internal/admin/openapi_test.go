@@ -119,6 +119,8 @@ func bodyFor(method, path string) string {
 	switch path {
 	case "/api/v1/cluster/nodes":
 		return `{"name": "n4", "address": "d:1"}`
+	case "/api/v1/comparisons/runs":
+		return `{"machine": "db1", "every": 561600}`
 	case "/api/v1/comparisons":
 		return `{"source": "a", "replica": "b", "began": "2027-01-01T00:00:00Z", "equal": 1, "different": 0,
 			"unverified": 0, "full": true}`

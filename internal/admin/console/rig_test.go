@@ -18,6 +18,7 @@ import (
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
@@ -182,6 +183,7 @@ type listed struct {
 func (l listed) Poll(ctx context.Context) ([]fleet.Listed, error) { return l.List(ctx) }
 func (l listed) List(context.Context) ([]fleet.Listed, error)     { return l.list, nil }
 func (l listed) Rewinds() []roster.Rewind                         { return l.rewinds }
+func (listed) CompareFindings(time.Time) health.Findings          { return nil }
 func (listed) Switch() (*roster.Switch, error)                    { return nil, nil }
 
 func twoServers() listed {
