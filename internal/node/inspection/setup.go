@@ -151,13 +151,18 @@ func (own *Machine) installed(
 		found.Lacks = append(found.Lacks, "a memory limit for its node, which may take half of the memory")
 		flag(true, "--restart-node", "")
 	}
+	var files install.OptionFiles
+	described, lostCopy := json.Unmarshal(note.Options, &files) == nil, false
 	for _, path := range note.Files {
 		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 			found.Lacks = append(found.Lacks, "the option file "+path)
+			lostCopy = lostCopy || files.Copies[path] != nil
 		}
 	}
-	var files install.OptionFiles
-	if json.Unmarshal(note.Options, &files) == nil {
+	if lostCopy { // the running server still has these values. Without them, the command would only forget the file
+		found.Command = "kingbus server options --all --show-secrets | " + found.Command + " --options -"
+	}
+	if described {
 		const most = 20
 		losers := files.Losing(own.persisted(ctx, x.Name, files.MariaDB))
 		for _, l := range losers[:min(len(losers), most)] {

@@ -62,6 +62,10 @@ func TestSetup(t *testing.T) {
 		{"no limit", func(h *host) { h.DefaultLimit = 4 << 30 }, `\[a memory limit.*install --restart-node`},
 		{"small machine", func(h *host) { h.DefaultLimit = 1 << 29 }, `db1 false \[\]`},
 		{"deleted file", func(h *host) { h.files = nil }, `\[the option file /.*zz-kingbus.cnf\]`},
+		{"deleted copy", func(h *host) {
+			h.files = nil
+			h.note.Options = fmt.Appendf(nil, `{"mariadb": true, "copies": {%q: ["sql_mode"]}}`, h.root+file)
+		}, `\] kingbus server options --all --show-secrets \| kingbus server install --options - `},
 		{"losing line", func(h *host) {
 			h.files = append(h.files, "/my.cnf", "/zz-kingbus.cnf")
 			h.note.Options = fmt.Appendf(nil, `{"mariadb": true, "groups": ["mysqld"], "files": [%q, %q]}`,
