@@ -57,6 +57,9 @@ func (p *plan) runInRoom(ctx context.Context) (Result, error) {
 	cfg := p.Config
 	cfg.RestartServer = false // the restore starts it
 	result, err := Run(ctx, cfg)
+	if err != nil {
+		err = fmt.Errorf("the server is stopped, and its files are in %s. After that, %w", old, err)
+	}
 	result.Changed, result.Actions = true, append([]string{p.roomAction()}, result.Actions...)
 	return result, err
 }
