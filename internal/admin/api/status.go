@@ -233,9 +233,9 @@ type Readiness struct {
 
 // AwaitsMajority reports whether a node is not ready only for an election, or while its port is suspended. Its
 // connections may go on after either.
-func (s Status) AwaitsMajority() bool {
-	return len(s.Reasons) == 1 && s.Port != nil && s.Port.Target != "" && !s.Emergency &&
-		(s.Cluster.Stale || s.Port.Suspended)
+func (st Status) AwaitsMajority() bool {
+	return len(st.Reasons) == 1 && st.Port != nil && st.Port.Target != "" && !st.Emergency &&
+		(st.Cluster.Stale || st.Port.Suspended)
 }
 
 // ReasonDraining is the reason why a node is not ready while it is being stopped.

@@ -65,7 +65,8 @@ func TypedVariables(text string) (all []Variable, _ error) {
 			return nil, fmt.Errorf("the value in line %d is ambiguous: put it in single quotes, and give a comment "+
 				"its own line", line)
 		}
-		all = append(all, Variable{exportRE.ReplaceAllString(text[m[2]:m[3]], ""), unquote(text[m[4]:m[5]]), m[0], m[1]})
+		name := exportRE.ReplaceAllString(text[m[2]:m[3]], "")
+		all = append(all, Variable{name, unquote(text[m[4]:m[5]]), m[0], m[1]})
 	}
 	return all, nil
 }

@@ -68,20 +68,14 @@ func TestRun(t *testing.T) {
 
 			configure("!includedir " + root + "/d")
 			if !flavour.MariaDB() {
-				if err := server.Exec(t.Context(), "SET PERSIST wait_timeout = 1"); err != nil {
-					t.Fatal(err)
-				}
+				execute(t, server, "SET PERSIST wait_timeout = 1")
 				fails(cfg, `mysqld-auto.cnf contradicts the source, which has wait_timeout = "77": run RESET PERSIST`)
-				if err := server.Exec(t.Context(), "RESET PERSIST wait_timeout"); err != nil {
-					t.Fatal(err)
-				}
+				execute(t, server, "RESET PERSIST wait_timeout")
 			}
 			restarting := cfg
 			restarting.RestartServer = true
 			if flavour.MariaDB() { // without a handover, a commit that begins in the shutdown would wait forever
-				if err := server.Exec(t.Context(), "SET GLOBAL rpl_semi_sync_master_enabled = ON"); err != nil {
-					t.Fatal(err)
-				}
+				execute(t, server, "SET GLOBAL rpl_semi_sync_master_enabled = ON")
 			}
 			fails(restarting, "runs again with its earlier option files")
 			closed, err := server.QueryValue(t.Context(), "SELECT @@GLOBAL.read_only")
@@ -105,13 +99,17 @@ func TestRun(t *testing.T) {
 			if text, err := os.ReadFile(root + "/my.cnf"); err != nil || strings.Contains(string(text), includedFile) {
 				t.Errorf("my.cnf is %q, %v", text, err)
 			}
-			if size, err := server.QueryValue(
-				t.Context(),
-				"SELECT @@GLOBAL."+relayLog,
-			); err != nil ||
-				size != relaySize {
+			size, err := server.QueryValue(t.Context(), "SELECT @@GLOBAL."+relayLog)
+			if err != nil || size != relaySize {
 				t.Errorf("%s is %s, %v", relayLog, size, err)
 			}
 		})
+	}
+}
+
+func execute(t *testing.T, server *mysqltest.Instance, statement string) {
+	t.Helper()
+	if err := server.Exec(t.Context(), statement); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -16,9 +16,13 @@ import (
 // An operator can overrule some refusals by their codes: see Switch.Despite. No code lets a server become the source
 // without all that kingbus has.
 
-// HookCode is the code for a hook that fails, and MigrationCode that for DDL at the source. The other codes are
-// verdict.LossRefusal, and those of findings.
-const HookCode, MigrationCode = "hook", "migration"
+// These codes can be overruled, besides verdict.LossRefusal and those of findings.
+const (
+	// HookCode is the code for a hook that fails.
+	HookCode = "hook"
+	// MigrationCode is the code for DDL at the source.
+	MigrationCode = "migration"
+)
 
 // kind is a set of kinds of switch.
 type kind uint8

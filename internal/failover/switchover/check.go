@@ -32,11 +32,7 @@ func (r *Runner) check(ctx context.Context, sw *roster.Switch, now *roster.Roste
 		return fmt.Errorf("%s is the source already", sw.To)
 	}
 	if sw.Promoted {
-		to, err := now.Server(sw.To)
-		if err != nil {
-			return err
-		}
-		return r.promoted(ctx, sw, to)
+		return r.checkPromoted(ctx, sw, now)
 	}
 	var old instance.State
 	var err error

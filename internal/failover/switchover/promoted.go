@@ -42,3 +42,12 @@ func (u *upkeep) followSecondary(ctx context.Context, name string) error {
 	u.log.Info("the binlog of the primary begins too late; reading the missing part from a secondary", "server", name)
 	return u.fleet.Host.Follow(meta.Automatic(ctx), u.fleet.Store.Keeper(), s)
 }
+
+// checkPromoted is StepCheck for a server that another tool has promoted.
+func (r *Runner) checkPromoted(ctx context.Context, sw *roster.Switch, now *roster.Roster) error {
+	to, err := now.Server(sw.To)
+	if err != nil {
+		return err
+	}
+	return r.promoted(ctx, sw, to)
+}

@@ -448,7 +448,7 @@ func processSettings() []Setting {
 			Key: "drain-timeout", Value: "DURATION", Default: "5s",
 			Help: "how long a stop first waits for the connections of --primary-listen to fall silent, and then " +
 				"once more for open commits; 0 = not at all",
-			set:  input.DurationField(func(c *Config) *time.Duration { return &c.DrainTimeout }, 0, time.Hour),
+			set: input.DurationField(func(c *Config) *time.Duration { return &c.DrainTimeout }, 0, time.Hour),
 		},
 		{
 			Key: "shutdown-timeout", Value: "DURATION", Default: "10s",

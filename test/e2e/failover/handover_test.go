@@ -135,17 +135,13 @@ func plannedStops(t *testing.T, o mysqltest.Options) {
 	ended := make(chan error, 1)
 	go func() { ended <- migrate(t.Context(), long, seconds) }()
 	rig.AwaitValue(t, two, "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = 'm0'", "1")
-	outlasts, want := seconds > 60, "db2 can stop"
+	outlasts, want, rows := seconds > 60, "db2 can stop", "1"
 	if outlasts {
-		want = "cut off: 1"
+		want, rows = "cut off: 1", "0"
 	}
 	stop(two, "db1 is the source", want)
 	if err := <-ended; (err != nil) != outlasts {
 		t.Errorf("the migration has ended with %v", err)
-	}
-	rows := "1"
-	if outlasts {
-		rows = "0"
 	}
 	rig.AwaitValue(t, one, "SELECT COUNT(*) FROM blog.m19", rows)
 	book.AwaitNext()

@@ -27,15 +27,15 @@ type Identity struct {
 }
 
 // CA issues the certificate of another CA.
-func (by Identity) CA(t testing.TB, name string) Identity {
-	return by.sign(t, &x509.Certificate{
+func (i Identity) CA(t testing.TB, name string) Identity {
+	return i.sign(t, &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(10 * Lifetime),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	})
 }
 
 // Server issues a certificate for some host names and IP addresses.
-func (by Identity) Server(t testing.TB, names ...string) Identity {
+func (i Identity) Server(t testing.TB, names ...string) Identity {
 	c := &x509.Certificate{Subject: pkix.Name{CommonName: "server"}, NotAfter: time.Now().Add(Lifetime)}
 	for _, name := range names {
 		if ip := net.ParseIP(name); ip != nil {
@@ -44,18 +44,18 @@ func (by Identity) Server(t testing.TB, names ...string) Identity {
 			c.DNSNames = append(c.DNSNames, name)
 		}
 	}
-	return by.sign(t, c)
+	return i.sign(t, c)
 }
 
-func (by Identity) sign(t testing.TB, c *x509.Certificate) Identity {
+func (i Identity) sign(t testing.TB, c *x509.Certificate) Identity {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	parent, signer := c, key
-	if by.key != nil {
-		parent, signer = by.Chain[0], by.key
+	if i.key != nil {
+		parent, signer = i.Chain[0], i.key
 	}
 	c.NotBefore = time.Now().Add(-time.Hour)
 	raw, err := x509.CreateCertificate(rand.Reader, c, parent, key.Public(), signer)
@@ -65,7 +65,7 @@ func (by Identity) sign(t testing.TB, c *x509.Certificate) Identity {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Identity{slices.Concat([]*x509.Certificate{c}, by.Chain), key}
+	return Identity{slices.Concat([]*x509.Certificate{c}, i.Chain), key}
 }
 
 // Key returns the fingerprint of the key.

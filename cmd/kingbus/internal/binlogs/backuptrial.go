@@ -90,7 +90,8 @@ func (r *backupCreation) tryLogin(ctx context.Context, d *dialer.Dialer, s mysql
 	case wire.Alive(err), errors.Is(err, trust.ErrRefused):
 		return err, nil
 	case err == nil && len(missing) > 0:
-		return fmt.Errorf("%s: %s lacks %s: run %s on a node", s.Name, s.User, strings.Join(missing, ", "), prepare), nil
+		lacks := strings.Join(missing, ", ")
+		return fmt.Errorf("%s: %s lacks %s: run %s on a node", s.Name, s.User, lacks, prepare), nil
 	}
 	return nil, err
 }

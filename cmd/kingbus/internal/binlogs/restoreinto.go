@@ -304,7 +304,8 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 	if b.into.Replica { // replication ends its XA transactions, and a switchover enables its events
 		host, _ := os.Hostname()
 		fmt.Fprintf(out, "next: when the server runs, run `kingbus server prepare %s --user DBA` on the source's "+
-			"machine, or on another node. DBA is your administrator\n", cli.Printable(input.Shell(cmp.Or(host, "HOST"))))
+			"machine, or on another node. DBA is your administrator\n",
+			cli.Printable(input.Shell(cmp.Or(host, "HOST"))))
 		return
 	}
 	if len(o.Events) > 0 {
