@@ -187,9 +187,11 @@ func doubts(t *testing.T, s *site) {
 		s.plant(t, "UPDATE d.v SET n = 1")
 		s.compare(t, 4, "r1").want(t, 4, "k=1: differs in n\n")
 		s.write(t, "DROP TABLE d.v")
-
+	}
+	if s.maria && os.Geteuid() == 0 { // MariaDB lists a closed directory only if its owner may read it
 		closed := filepath.Join(s.replica.DataDir, "lost+found")
-		must(t, os.Mkdir(closed, 0))
+		must(t, os.Mkdir(closed, 0o700))
+		must(t, os.Chown(closed, 1, 1))
 		s.compare(t, 0, "r1", "--max-load=100%")
 		must(t, os.Rename(closed, filepath.Join(s.replica.DataDir, "closed")))
 		s.compare(t, 8, "r1").want(t, 8, "unverified  closed.`*`: the replica cannot list", "1 table equal")

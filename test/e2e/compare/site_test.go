@@ -84,6 +84,7 @@ func newSite(t *testing.T, flavour mysqltest.Flavour) *site {
 	start := func(name string, more ...string) *mysqltest.Instance {
 		db := rig.StartSource(t, dir, mysqltest.Options{
 			Name: name, Flavour: flavour, Own: true, Persist: true, Args: append(more, args...),
+			Through: obeyingModes(flavour),
 		})
 		rig.Execute(t, db, "SET sql_log_bin = 0; CREATE USER dba IDENTIFIED BY '"+rig.Password+"'; "+
 			"GRANT ALL ON *.* TO dba WITH GRANT OPTION")
@@ -243,4 +244,12 @@ func numbers(count int) string {
 		sum, from = fmt.Sprintf("%s + %d * t%[2]d.d", sum, unit), append(from, fmt.Sprintf("%s t%d", digit, unit))
 	}
 	return fmt.Sprintf("(SELECT %s AS n FROM %s WHERE %[1]s <= %[3]d) numbers", sum, strings.Join(from, ", "), count)
+}
+
+// obeyingModes returns the command through which a MariaDB of root cannot read a closed directory either.
+func obeyingModes(flavour mysqltest.Flavour) []string {
+	if !flavour.MariaDB() || os.Geteuid() != 0 {
+		return nil
+	}
+	return []string{"setpriv", "--bounding-set=-dac_override,-dac_read_search"}
 }
