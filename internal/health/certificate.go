@@ -78,7 +78,7 @@ func (s *Shown) path() (issuers []Issuer, until time.Time) {
 	return issuers, until
 }
 
-// Expects returns what applications may rely on at a source. What is unknown stays as in Case.Expected.
+// Expects returns what applications may rely on at a source. If it cannot read a part, it keeps Case.Expected for it.
 func (c *Case) Expects() Expected {
 	if c.Shown == nil || !c.Knows(settings) {
 		return c.Expected

@@ -31,7 +31,7 @@ func TestOpenCleanUp(t *testing.T) {
 	send(t, server, client, okWith(0))
 }
 
-// TestCuts: each connection that loses a response is counted once, whoever ends it.
+// TestCuts: the port counts each connection that loses a response once, whether the node or the source closes it.
 func TestCuts(t *testing.T) {
 	for _, why := range []Reason{NoMajority, Draining, SourceUnreachable} {
 		reported := make(chan Cut, 10)
