@@ -92,11 +92,13 @@ change_option() {
 	[ "$server" = mysql ] || file=mariadb.conf.d/50-server.cnf
 	for name in db1 r1; do
 		sed -i "/^\[mysqld\]/a $(block change-option 'Change a server option' | xargs)" "/mnt/$name/etc/mysql/$file"
+		sed -i '/^\[mysqld\]/a max_relay_log_size = 16M' "/mnt/$name/etc/mysql/$file" # kingbus sets that one, too
 	done
 	for name in $(source_last); do
 		paste_on "$name" "$(block change-option 'Change a server option' $((step++)))"
 	done
 	has_option db1 r1
+	for name in db1 r1; do prints $((16 << 20)) sql $name 'SELECT @@max_relay_log_size'; done
 }
 
 has_option() {

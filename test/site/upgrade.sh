@@ -137,19 +137,25 @@ adopt() {
 	prints active property r1 "kingbus-handover@$server" ActiveState
 }
 
-# keep_files requires that setup only adds files, although somebody has edited those of the old playbook.
+# keep_files requires that setup keeps the edits in the files of the old playbook.
 keep_files() {
-	local file
+	local file edited=()
 	for file in /mnt/{db1,r1}/etc/{mysql/*.conf.d/zz-kingbus*,systemd/system/*.d/{archive,kingbus-handover}.conf}; do
-		[ ! -e "$file" ] || echo '# edited' >>"$file"
+		[ -e "$file" ] || continue
+		echo '# edited' >>"$file"
+		edited+=("$file")
 	done
 	fingerprint >before
 	adopt
 	fingerprint | diff before - >changes || true
-	# The file with the source's options is converted.
+	# The file with the source's options is converted, and the tuning leaves the files that the server reads last.
+	! grep -E '^(max_|slave_parallel|ssl_)' /mnt/{db1,r1}/etc/mysql/*.conf.d/zz-kingbus* || fail "these lines have not moved"
+	for file in "${edited[@]}"; do
+		[[ $file == *-source.cnf ]] || grep -qx '# edited' "$file" || fail "$file has lost an edit"
+	done
 	[ -z "$(find /mnt/r1/etc/mysql -name zz-kingbus-source.cnf)" ] || fail "r1 still reads the source's options last"
 	! grep -q '^<.*zz-kingbus-source.cnf' changes || on r1 grep -q +01:00 /etc/mysql/conf.d/00-kingbus-source.cnf
-	! grep '^<' changes | grep -v zz-kingbus-source.cnf || fail "the playbook has changed these files, or has restarted these nodes"
+	! grep '^<' changes | grep -Ev 'zz-kingbus(-source|-added)?.cnf' || fail "the playbook has changed these files, or has restarted these nodes"
 	sed -n 's/^> .* /  added /p' changes
 	is_complete
 }

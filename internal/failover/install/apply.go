@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"kingbus/internal/base/machine"
@@ -87,6 +88,8 @@ func (p *plan) writeOptions(ctx context.Context) error {
 	for _, f := range p.options {
 		if err == nil && p.copying.converts() && isCopy(f.Path) { // a newer file would ask for a restart
 			err = os.Chtimes(f.Path, time.Time{}, p.copyTime)
+		} else if err == nil && slices.Contains(p.shortened, f.Path) && !p.fresh[f.Path] {
+			err = os.Chtimes(f.Path, time.Time{}, p.started)
 		}
 	}
 	if err = errors.Join(err, p.confirm(ctx)); err != nil {

@@ -52,7 +52,8 @@ func (p *plan) ourOptions(o *service.Options) (ours []service.Option) {
 	return ours
 }
 
-// refuseOverrides refuses the lines that override what kingbus needs. The operator may override the source's options.
+// refuseOverrides refuses the lines that override what kingbus needs. The operator may override the source's options,
+// and our tuning.
 func (p *plan) refuseOverrides(future *service.Options) {
 	for _, ours := range p.ourOptions(future) {
 		last, _ := future.Last(ours.Variable)
@@ -61,8 +62,7 @@ func (p *plan) refuseOverrides(future *service.Options) {
 			slices.Index(future.All, ssl) > slices.Index(future.All, ours) {
 			last = ssl
 		}
-		// The operator's certificate may replace our self-signed one.
-		replaced := last.Variable == ours.Variable && (ours.Setting == p.certPath() || ours.Setting == p.keyPath())
+		replaced := last.Variable == ours.Variable && slices.Contains(tuning, ours.Variable)
 		if replaced || isCopy(ours.File) || service.Same(last.Setting, ours.Setting) {
 			continue
 		}
@@ -79,7 +79,7 @@ func (p *plan) refuseOverrides(future *service.Options) {
 		case planned || lines == nil || slices.ContainsFunc(future.All, reads):
 		case filepath.Base(path) == includedFile:
 			p.refuse("the server does not read %s: %s", path, includeAdvice(path))
-		case filepath.Ext(path) == ".cnf" && (hasPrefix(path) || isCopy(path)):
+		case filepath.Ext(path) == ".cnf" && (hasOurName(path) || isCopy(path)):
 			p.refuse("the server does not read %s: check its owner, its mode and its group [mysqld]", path)
 		}
 	}
@@ -88,7 +88,7 @@ func (p *plan) refuseOverrides(future *service.Options) {
 // needsRestart reports whether the running server lacks something that it gets only at a start.
 func (p *plan) needsRestart() bool {
 	unread := slices.DeleteFunc(slices.Clone(p.options), func(f machine.File) bool {
-		return p.copying.converts() && isCopy(f.Path)
+		return p.copying.converts() && isCopy(f.Path) || slices.Contains(p.shortened, f.Path)
 	})
 	for path, f := range p.files {
 		if p.fresh[path] {
@@ -98,12 +98,15 @@ func (p *plan) needsRestart() bool {
 	return slices.ContainsFunc(unread, func(f machine.File) bool {
 		if filepath.Base(f.Path) == startFile || isCopy(f.Path) {
 			return true
-		} else if !hasPrefix(f.Path) || filepath.Ext(f.Path) != ".cnf" {
+		} else if !hasOurName(f.Path) || filepath.Ext(f.Path) != ".cnf" {
 			return false
 		}
 		lines, _ := optionfile.Parse(f.Path, f.Text) // service.Options has reported any error
 		return slices.ContainsFunc(lines, func(l optionfile.Line) bool {
 			option := p.now.Resolve(l)
+			if last, set := p.now.Last(option.Variable); f.Path == p.tuningPath() && set && !p.isOurs(last) {
+				return false
+			}
 			if option.Variable == "log_bin" {
 				option.Setting = "ON"
 			}

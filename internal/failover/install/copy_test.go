@@ -2,10 +2,12 @@ package install
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -150,8 +152,15 @@ func TestChangedOption(t *testing.T) {
 
 			s.add(layout.usual, "max_allowed_packet = 256M\ncharacter-set-server = latin1\nmax_relay_log_size = 1G")
 			s.starts("max_allowed_packet=268435456", "collation_server=latin1_swedish_ci")
-			s.loses(map[string]string{"max_allowed_packet": "268435456"}, mainFile)
-			s.loses(map[string]string{"max_allowed_packet": "1024"}, "RESET PERSIST max_allowed_packet", mainFile)
+			var tuned []string
+			if layout.usual == "my.cnf" { // it is read before all included directories
+				tuned = []string{tuningFile + ":3 overrides its " + relayLog}
+			} else {
+				s.starts("max_relay_log_size=1073741824")
+			}
+			s.loses(map[string]string{"max_allowed_packet": "268435456"}, tuned...)
+			s.loses(map[string]string{"max_allowed_packet": "1024"},
+				append([]string{"RESET PERSIST max_allowed_packet"}, tuned...)...)
 			if r, err := s.install(""); err != nil || r.Changed {
 				t.Errorf("got %+v, %v", r, err)
 			}
@@ -233,5 +242,37 @@ func TestLostInclude(t *testing.T) {
 	s.loses(nil, "add `!include ")
 	if _, err := s.install(""); err == nil || !strings.Contains(err.Error(), "add `!include ") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// TestTuning: the operator's lines override our tuning, also if 0.9.0 has put that into the file that is read last.
+func TestTuning(t *testing.T) {
+	for name, dir := range map[string]string{"Debian": "", "Red Hat": "my.cnf.d/"} {
+		s := newSite(t, name)
+		if dir != "" {
+			s.write(dir+mainFile, optionText([]string{connectErrors, "slave_parallel_threads = 8 # edited", durable[2]}))
+		}
+		_, err := s.install("")
+		s.must(err)
+		s.starts("max_connect_errors=1000000", "max_relay_log_size=8388608", "sync_binlog=1")
+		if dir != "" {
+			s.starts("slave_parallel_threads=8")
+		}
+		s.add(layouts[name].usual, "max_connect_errors = 500\nslave_parallel_threads = 2\nssl_cert = /own.pem")
+		s.starts("max_connect_errors=500", "slave_parallel_threads=2", "ssl_cert=/own.pem")
+		s.loses(nil)
+	}
+}
+
+// TestLostCopy: only a run with the source's options ends the node's finding about a deleted copy.
+func TestLostCopy(t *testing.T) {
+	s := newSite(t, "Debian")
+	path := filepath.Join(s.root, "conf.d", firstFile)
+	_, err := s.install(ofSource)
+	s.must(errors.Join(err, os.Remove(path)))
+	_, err = s.install("")
+	s.must(err)
+	if notes, _, err := setupnote.Read(s.root); err != nil || !slices.Contains(notes[0].Files, path) {
+		t.Errorf("the notes are %+v, %v", notes, err)
 	}
 }

@@ -42,6 +42,8 @@ type plan struct {
 	// keys come first, so that no option names a missing file. obsolete are the files that options replace.
 	keys, options, handover, settings []machine.File
 	obsolete                          []string
+	// shortened are the files that only lose lines to tuningFile, so that the running server has all that remains.
+	shortened []string
 	// future has the option files as they will be after the last step, by their paths.
 	future map[string]string
 	// waits means that the server has, or gets in this run, the settings with which it waits for kingbus.
@@ -123,6 +125,7 @@ func (p *plan) planMain() {
 		p.warn("%s is persisted, so MySQL can deadlock at its start: run RESET PERSIST %[1]s, and repeat the command",
 			relayLog)
 	}
+	lines = p.planTuning(lines)
 	path := p.in(mainFile)
 	for n := 1; p.has(path) || !isNew && n == 1; n++ {
 		path = p.in(fmt.Sprintf(addedFile, strings.TrimSuffix(fmt.Sprint("-", n), "-1")))
@@ -186,7 +189,7 @@ func (p *plan) mariaLines(isNew bool) (lines []string) {
 		lines = append(lines, fmt.Sprint("server_id = ", p.serverID))
 	}
 	_, hasThreads := p.now.Last("slave_parallel_threads") // the first run before a copy may not know the domains
-	if (isNew || p.BeforeCopy && !hasThreads && !p.standing.managed()) && p.mayApplyInParallel() {
+	if !hasThreads && (isNew || p.BeforeCopy && !p.standing.managed()) && p.mayApplyInParallel() {
 		lines = append(lines, "slave_parallel_threads = 16")
 	}
 	// A replica may have got read_only by SET GLOBAL, and must not lose it at its first restart.
@@ -195,9 +198,11 @@ func (p *plan) mariaLines(isNew bool) (lines []string) {
 	}
 	for _, line := range append(slices.Clone(durable), connectErrors) {
 		name, value, _ := strings.Cut(line, " = ")
-		if _, set := p.now.Last(name); isNew || !set && !service.Same(p.now.Get(name), value) {
+		_, set := p.now.Last(name)
+		switch needed := slices.Contains(durable, line); {
+		case isNew && needed, !set && !service.Same(p.now.Get(name), value):
 			lines = append(lines, line)
-		} else if slices.Contains(durable, line) {
+		case needed:
 			p.warnUnless(line)
 		}
 	}
@@ -253,10 +258,13 @@ func (p *plan) channels() []instance.Channel {
 }
 
 func (p *plan) isOurs(o service.Option) bool {
-	return filepath.Dir(o.File) == p.dir && hasPrefix(o.File)
+	return filepath.Dir(o.File) == p.dir && hasOurName(o.File) || o.File == p.tuningPath()
 }
 
-func hasPrefix(path string) bool { return strings.HasPrefix(filepath.Base(path), prefix) }
+func hasOurName(path string) bool {
+	name := filepath.Base(path)
+	return strings.HasPrefix(name, prefix) || name == tuningFile
+}
 
 // lacksStart returns the lines of health.MariaConfiguration that are not in effect.
 func (p *plan) lacksStart() (lines []string) {

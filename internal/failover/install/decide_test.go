@@ -26,8 +26,9 @@ const (
 	ownFile, myCnf = "50-server.cnf", "~my.cnf"
 	settings       = "/etc/kingbus/kingbus.yaml"
 	// playbookMain is what the playbook of 0.8.0 has written.
-	playbookMain = "ssl_cert = /etc/mysql/kingbus-cert.pem\nssl_key = /etc/mysql/kingbus-key.pem\nlog_bin = binlog\n" +
-		"log_slave_updates = ON\nbinlog_format = ROW\nsync_binlog = 1\ninnodb_flush_log_at_trx_commit = 1\n" +
+	playbookMain = playbookTuning + "\nlog_bin = binlog\n" +
+		"log_slave_updates = ON\nbinlog_format = ROW\nsync_binlog = 1\ninnodb_flush_log_at_trx_commit = 1"
+	playbookTuning = "ssl_cert = /etc/mysql/kingbus-cert.pem\nssl_key = /etc/mysql/kingbus-key.pem\n" +
 		"max_connect_errors = 1000000"
 )
 
@@ -87,7 +88,7 @@ func decided(t *testing.T, maria bool, given files, changes ...change) string {
 	texts := map[string]string{}
 	for name, text := range given {
 		texts[f.in(name)] = "[mysqld]\n" + text
-		if strings.HasPrefix(name, prefix) {
+		if hasOurName(name) {
 			f.files[f.in(name)] = machine.File{Path: f.in(name), Text: texts[f.in(name)]}
 		}
 	}
@@ -176,14 +177,14 @@ var cases = []struct {
 }{
 	{
 		"new MySQL", true, nil, []change{restart},
-		"zz-kingbus.cnf: max_relay|!sync_binlog|kingbus-handover.conf|memory-limit: 1|SET GLOBAL|" +
+		"00-kingbus.cnf: max_relay|!zz-kingbus|!sync_binlog|kingbus-handover.conf|memory-limit: 1|SET GLOBAL|" +
 			"server none, node needed",
 	},
 	{"no login at a stop", true, nil, []change{func(f *facts) { f.stopLogin = errors.New("x") }}, "cannot log in: x"},
 	{"empty limit", true, nil, []change{nodeHas("memory-limit: ''\n")}, "!memory-limit: 1|node none|set it there"},
 	{"indented settings", true, nil, []change{nodeHas("  join: true\n")}, "!memory-limit: 1|node none|set it there"},
 	{"settings without a last line break", true, nil, []change{nodeHas("join: true")}, "memory-limit: 1"},
-	{"own size of the relay log", true, files{ownFile: "max-relay-log-size=1G"}, nil, "!zz-kingbus|!SET GLOBAL"},
+	{"own size of the relay log", true, files{ownFile: "max-relay-log-size=1G"}, nil, "!kingbus.cnf|!SET GLOBAL"},
 	{"loopback", true, files{ownFile: "bind-address=127.0.0.1,::1"}, nil, "REFUSED|50-server.cnf:2|--bind-address"},
 	{
 		"loopback with consent", true, files{ownFile: "bind-address=localhost"},
@@ -200,7 +201,8 @@ var cases = []struct {
 	},
 	{
 		"new MariaDB", false, nil, []change{restart},
-		"key.pem: # a new|cnf: log_bin = binlog|threads = 16|pending: read_only|pending: skip_slave_start|" +
+		"key.pem: # a new|00-kingbus.cnf: ssl_cert|00-kingbus.cnf: max_connect|00-kingbus.cnf: slave_parallel|" +
+			"zz-kingbus.cnf: log_bin = binlog|zz-kingbus.cnf: sync_binlog|pending: read_only|pending: skip_slave_start|" +
 			"!start.cnf|!server_id|!handover|!announce|restart db|pending true",
 	},
 	{"restored source", false, nil, []change{restored}, "zz-kingbus.cnf: server_id = 77"},
@@ -226,7 +228,25 @@ var cases = []struct {
 	},
 	{"TLS turned off later", false, files{myCnf: "skip-ssl"}, nil, "REFUSED|my.cnf:2 overrides ssl_cert"},
 	{"later certificate", false, files{mainFile: playbookMain, myCnf: "ssl-cert=/c.pem\nssl-key=/k"}, nil, "!REFUSED"},
-	{"TLS turned off earlier", false, files{ownFile: "ssl=0"}, nil, "!REFUSED"},
+	{"TLS turned off earlier", false, files{ownFile: "ssl=0"}, nil, "zz-kingbus.cnf: ssl_cert"},
+	{"own tuning", false, files{ownFile: "slave_parallel_threads=0\nmax_connect_errors=500"}, nil, "!threads|!connect_e"},
+	{
+		"tuning overridden", false,
+		files{tuningFile: playbookTuning, ownFile: playbookMain + "\nssl-cert=/c.pem\n" + playbookStart},
+		[]change{func(f *facts) { f.fresh[f.in(tuningFile)] = true }}, "!zz-kingbus|server none",
+	},
+	{
+		"TLS turned off after the tuning", false, files{tuningFile: playbookTuning, ownFile: "skip-ssl"}, nil,
+		"REFUSED|overrides ssl_cert",
+	},
+	{
+		"tuning that overrides the operator", false, files{mainFile: playbookMain, ownFile: "max_connect_errors=500"},
+		nil, "00-kingbus.cnf: ssl_key|!connect_e",
+	},
+	{
+		"tuning of a promoted replica", false, files{mainFile: playbookMain + "\nread_only", startFile: playbookStart},
+		[]change{followed, func(f *facts) { f.state.Variables["read_only"] = "OFF" }}, "that move|server none",
+	},
 	{"no network", true, files{ownFile: "skip-networking"}, nil, "REFUSED|50-server.cnf:2|skip_networking"},
 	{"secret", true, nil, []change{given}, firstFile + ": # init_connect has a secret|!hidden|server needed"},
 	{"too early", false, first, []change{restart}, "!start.cnf|server none|pending true|server prepare"},
@@ -262,15 +282,16 @@ var cases = []struct {
 	},
 	{
 		"site of the playbook", false, old, []change{followed},
-		"added.cnf: max_relay|!zz-kingbus.cnf|!start.|!threads|!sync_binlog|server none|warnings []",
+		"00-kingbus.cnf: max_relay|00-kingbus.cnf: ssl_key|00-kingbus.cnf: max_connect|zz-kingbus.cnf: # without|" +
+			"!added|!start.|!threads|!sync_binlog|server none|warnings []",
 	},
 	{
 		"site of the manual", false, files{ownFile: playbookMain + "\n" + playbookStart}, nil,
-		"added.cnf: max_relay|!zz-kingbus.cnf|!start.|server none",
+		"00-kingbus.cnf: max_relay|!zz-kingbus|!ssl_|server none",
 	},
 	{
-		"edited file", false, files{mainFile: playbookMain + "\nsync_binlog=0", "zz-kingbus-added.cnf": ""}, nil,
-		"added-2.cnf: max_relay|!cnf: sync_binlog|zz-kingbus.cnf:10 sets sync_binlog to 0",
+		"edited file", false, files{mainFile: playbookMain + "\nsync_binlog=0", "zz-kingbus-added.cnf": ""},
+		[]change{copied}, "added-2.cnf: server_id|!cnf: sync_binlog|zz-kingbus.cnf:10 sets sync_binlog to 0",
 	},
 	{"stranded", false, old, nil, "the cluster has no source"},
 	{"restart that would block", false, old, []change{given, restart, replica("repl")}, "REFUSED|does not manage"},

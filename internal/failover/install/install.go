@@ -4,7 +4,7 @@
 //
 // Run collects facts, decides without I/O, and looks for all obstacles before its first change. It keeps no state
 // besides its files, so it can be repeated. It never changes an option file that exists, because people may have
-// edited it. The only exceptions are in copy.go, for the source's options.
+// edited it. The only exceptions are in copy.go and tuning.go, for the lines that must not override the operator's.
 //
 // MariaDB persists no variables, so its files must make it start read-only, and wait for semi-sync. That would block
 // a server that kingbus does not manage. So these settings wait in a file that the server ignores, until a later run.
@@ -171,7 +171,7 @@ func Adds(lines []string) bool {
 // Leftovers says what an operator may remove from the machines after `kingbus server leave`.
 const Leftovers = "On each database machine, you can now remove these parts of `kingbus server install`:\n" +
 	"  - /etc/systemd/system/UNIT.service.d/" + handoverFile + "; then run `systemctl daemon-reload`\n" +
-	"  - the lines " + relayLog + " and max_connect_errors in " + prefix + "*.cnf\n" +
+	"  - the lines " + relayLog + " and max_connect_errors in " + tuningFile + "\n" +
 	"  - " + mysqlctl.ClusterCAFile + ", unless SHOW REPLICA STATUS still names it\n" +
 	"  - " + setupnote.Dir + "/server-UNIT.json\n" +
 	"  - with MariaDB, the lines rpl_semi_sync_master_*, skip_slave_start and init_slave in " + startFile + ",\n" +

@@ -202,7 +202,7 @@ func (f *facts) lookAtFiles() error {
 func (f *facts) ourPaths() []string {
 	paths, _ := filepath.Glob(f.in(prefix + "*")) // the directory has no special characters, or no files of ours
 	first, included, _ := f.copyPaths()
-	return append(paths, first, included)
+	return append(paths, first, included, f.tuningPath())
 }
 
 func (f *facts) readFiles(paths ...string) error {

@@ -46,8 +46,25 @@ func (p *plan) writeNote() error {
 			}
 		}
 	}
+	p.keepLostCopies(&note, files)
 	note.Options, _ = json.Marshal(files) // it has only strings
 	return note.Write(p.Root)
+}
+
+// keepLostCopies lets the node go on reporting a deleted copy of the source's options, until a run gets these again.
+func (p *plan) keepLostCopies(note *setupnote.Server, files OptionFiles) {
+	earlier, _, _ := setupnote.Read(p.Root) // the new note replaces a corrupt one
+	for _, e := range earlier {
+		var had OptionFiles
+		if e.Unit != p.Unit || p.copying.fit != nil || json.Unmarshal(e.Options, &had) != nil {
+			continue
+		}
+		for _, path := range slices.Sorted(maps.Keys(had.Copies)) {
+			if !slices.Contains(note.Files, path) && filepath.Base(path) != lastFile {
+				note.Files, files.Copies[path] = append(note.Files, path), had.Copies[path]
+			}
+		}
+	}
 }
 
 // Loser is a line of an option file that has no effect.
@@ -78,11 +95,11 @@ func (o OptionFiles) Losing(persisted map[string]string) (all []Loser) {
 	for _, name := range slices.Sorted(maps.Keys(persisted)) {
 		files.Lines = append(files.Lines, optionfile.Line{Name: name, Value: persisted[name], HasValue: true})
 	}
-	ours := func(l optionfile.Line) bool { return l.File == "" || isCopy(l.File) || hasPrefix(l.File) }
+	ours := func(l optionfile.Line) bool { return l.File == "" || isCopy(l.File) || hasOurName(l.File) }
 	// MariaDB accepts abbreviations. Only those of our names matter, so these stand in for the binary's list.
 	options := service.Options{Server: &service.Server{MariaDB: o.MariaDB, Defaults: map[string]string{}}}
 	for _, l := range files.Lines {
-		if l.File == "" || hasPrefix(l.File) && !isCopy(l.File) {
+		if l.File == "" || hasOurName(l.File) && !isCopy(l.File) {
 			options.Defaults[l.Name] = ""
 		}
 	}

@@ -159,7 +159,7 @@ func (own *Machine) installed(
 			lostCopy = lostCopy || files.Copies[path] != nil
 		}
 	}
-	if lostCopy { // the running server still has these values. Without them, the command would only forget the file
+	if lostCopy { // the running server still has these values, and the command needs them to write the file
 		found.Command = "kingbus server options --all --show-secrets | " + found.Command + " --options -"
 	}
 	if described {
