@@ -39,7 +39,7 @@ func aroundNode(t *testing.T, old bool) string {
 func TestAround(t *testing.T) {
 	t.Parallel()
 	node, old := aroundNode(t, false), aroundNode(t, true)
-	command := "\n  kingbus undo 0-1-3,0-1-5 --history 2 --admin-listen " + node + " --skip-changed --out undo.sql\n"
+	command := "\n  kingbus undo 0-1-3,0-1-5 --history 2 --admin-listen " + node + " --out undo-5.sql\n"
 	for _, c := range []struct {
 		address, flags string
 		code           int

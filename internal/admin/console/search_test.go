@@ -294,7 +294,7 @@ func TestSearchAround(t *testing.T) {
 	}
 	commands := all(command, page)
 	if asked.Around != search.AroundFew || !asked.Readable || len(commands) != 2 ||
-		!strings.HasPrefix(commands[0], "kingbus undo 0-1-3,0-1-5 --skip-changed --out undo.sql") {
+		!strings.HasPrefix(commands[0], "kingbus undo 0-1-3,0-1-5 --out undo-5.sql") {
 		t.Errorf("%+v gives the commands %q", asked, commands)
 	}
 	commands = all(command, get(s, "/console/search?around=1&pause=5s").Body.String())

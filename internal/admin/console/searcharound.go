@@ -29,7 +29,7 @@ func (p *searchPage) newBurstView(b *search.Burst) burstView {
 		v.Warnings = append(v.Warnings, p.form.linked(b, s))
 	}
 	if args := b.Undo(); args != nil {
-		v.Command = p.command(slices.Concat([]string{"undo"}, args, []string{"--skip-changed", "--out", "undo.sql"})...)
+		v.Command = p.command(slices.Concat([]string{"undo"}, args, []string{"--out", search.UndoFile(args[0])})...)
 	}
 	return v
 }

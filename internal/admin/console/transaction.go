@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/console/viewer"
 	"kingbus/internal/base/input"
+	"kingbus/internal/recovery/search"
 	"kingbus/internal/storage/scan"
 )
 
@@ -69,7 +70,8 @@ func (c *Console) Transaction(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	if out.NoUndo == "" {
-		page.Undo = c.command("undo", cmp.Or(t.GTID, t.Position.String()), "--out", "undo.sql")
+		name := cmp.Or(t.GTID, t.Position.String())
+		page.Undo = c.command("undo", name, "--out", search.UndoFile(name))
 	}
 	if t.GTID != "" {
 		page.Restore = c.command("restore", "replay", "HOST", "--before-gtid", t.GTID, "--backup-gtids", "BACKUP",

@@ -227,4 +227,10 @@ func (b *Burst) Undo() []string {
 	return words
 }
 
+// UndoFile returns the name of the script in a printed command for some GTIDs or a position. It has their last number,
+// so that the commands for several mistakes work in one directory.
+func UndoFile(transactions string) string {
+	return "undo-" + transactions[len(strings.TrimRight(transactions, "0123456789")):] + ".sql"
+}
+
 func (b *Burst) pause() time.Duration { return time.Duration(b.PauseSeconds * float64(time.Second)) }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -57,7 +58,7 @@ func (s *site) undoClick(table string) string {
 			t.Fatalf("the command of the refusal has failed: %v", err)
 		}
 	}
-	script, err := os.Open(filepath.Join(dir, "undo.sql"))
+	script, err := os.Open(filepath.Join(dir, regexp.MustCompile(`undo-\d+\.sql`).FindString(command)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -81,7 +81,7 @@ func findDelete(b *browser, flavour string) {
 	b.examine("8-search-" + flavour)
 	id := b.run(`document.querySelector("#results .gtid").textContent`)
 	b.click(`document.querySelector("#results .event h2 a")`)
-	b.await("shop.orders −1000 deleted", "kingbus undo "+id+" --out undo.sql",
+	b.await("shop.orders −1000 deleted", "kingbus undo "+id+" --out undo-",
 		"kingbus restore replay HOST --before-gtid "+id,
 		"id customer state total note", "deleted 42 Jörg paid 19.90 "+evil, "The rest is not shown")
 	b.examine("9-delete-" + flavour)

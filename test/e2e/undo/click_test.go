@@ -80,7 +80,7 @@ func (s *site) testClick(t *testing.T, archive string) {
 			names(e.T, result{output: found}, "1 transaction matches", " "+connection+" ", "login='Ann'",
 				"Connection "+connection+" committed 3 transactions", e.schema+".posts")
 			shell.shell(0, shell.printed(found, `(?m)^  (kingbus undo .*)`)[0])
-			e.apply(e.T, client{via: viaStdin}, shell.home+"/undo.sql")
+			e.apply(e.T, client{via: viaStdin}, shell.home+"/"+printedFile.FindString(found))
 			e.wantRows(want)
 		})
 	}

@@ -121,6 +121,9 @@ func (s *site) awaitNode(t *testing.T) {
 // transaction is what the source says about a transaction in its binlog.
 type transaction struct{ gtid, position string }
 
+// printedFile matches the script in a command that a search prints.
+var printedFile = regexp.MustCompile(`undo-\d+\.sql`)
+
 var gtidInEvent = regexp.MustCompile(`[0-9a-f-]{36}:\d+|\b\d+-\d+-\d+`)
 
 // record returns the transactions that the source logs while do runs.

@@ -114,7 +114,7 @@ func (s *site) checkLogins(t *testing.T) {
 	_, next, _ := strings.Cut(found, "\n  kingbus undo ")
 	next, _, _ = strings.Cut(next, "\n")
 	run(0, "user=root", "undo "+next)
-	if r := s.run(t, client{via: viaStdin}, filepath.Join(root, "undo.sql")); r.code != 0 {
+	if r := s.run(t, client{via: viaStdin}, filepath.Join(root, printedFile.FindString(next))); r.code != 0 {
 		t.Fatal(r)
 	}
 	if got := query(t, s.source, "SELECT SUM(n) FROM alone.many")[0][0]; got != "59" {

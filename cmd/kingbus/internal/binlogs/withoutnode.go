@@ -208,9 +208,9 @@ func (o *binlogOrigin) orWithoutNode(err error) error {
 	return fmt.Errorf("%w. To work without a node, give --server HOST --user NAME", err)
 }
 
-// undoCommand returns the command that undoes some transactions of this binlog, in tables that are in use.
+// undoCommand returns the command that undoes some transactions of this binlog. The first argument names them.
 func (o *binlogOrigin) undoCommand(args ...string) string {
-	return o.commandLine(append([]string{"kingbus", "undo"}, args...)...) + " --skip-changed --out undo.sql"
+	return o.commandLine(append([]string{"kingbus", "undo"}, args...)...) + " --out " + search.UndoFile(args[0])
 }
 
 // searchCommand returns the command that searches this binlog.
