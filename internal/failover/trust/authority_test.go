@@ -30,6 +30,9 @@ func TestSiteCA(t *testing.T) {
 					t.Fatalf("purpose %d: %v", purpose, err)
 				}
 			}
+			if trusted && trust.WrongKey(host+":1") {
+				t.Fatal("a trusted key would close the port")
+			}
 		}
 		expect("db1", record(ca.Server(t, "db1")), true) // the record precedes the pin
 		expect("r1", record(ca.Server(t, "mysql.corp")), true)
@@ -70,4 +73,28 @@ func TestSiteCA(t *testing.T) {
 		expect("db1", ca.Server(t, "db1"), false) // the trust has ended with the pin
 		expect("db1", foreign.Server(t, "db1"), false)
 	})
+}
+
+// TestWrongKey: a node remembers a wrong key until the server shows the right one, or an operator accepts a key.
+func TestWrongKey(t *testing.T) {
+	var nobody certtest.Identity
+	right, wrong, third := nobody.Server(t), nobody.Server(t), nobody.Server(t)
+	for name, accept := range map[string]follow.Accept{
+		"right again": {}, "accepted": {Key: new(wrong.Key())}, "accepted as the next": {Next: new(wrong.Key())},
+		"another one accepted": {Key: new(third.Key())}, "forgotten": {Key: new("")},
+	} {
+		trust := trustFor(wire.TLSPinned, "")
+		login := func(id certtest.Identity) { _ = shows(t, trust, "db1", dialer.Target{Purpose: dialer.Read}, id.Chain) }
+		login(right)
+		login(wrong)
+		if !trust.WrongKey("db1:1") || trust.WrongKey("r1:1") {
+			t.Fatal("only db1 has shown a wrong key")
+		}
+		if accept == (follow.Accept{}) {
+			login(right)
+		}
+		if err := trust.follow.Accept(t.Context(), "db1:1", accept); err != nil || trust.WrongKey("db1:1") {
+			t.Errorf("%s: the key still counts as wrong: %v", name, err)
+		}
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -39,6 +40,7 @@ type Verifier struct {
 	unverified sync.Map // by address, why a link would have refused a server at its last login
 	ends       sync.Map // by address, the time.Time at which a verified certificate expires
 	chains     sync.Map // by address, the certificates at the last login of the managing account
+	wrongKeys  sync.Map // by address, the *follow.KeyError of the last login, or a nil one
 }
 
 // New returns the Verifier of a node. servers returns the managed servers.
@@ -218,7 +220,22 @@ func (t *Verifier) checkKey(ctx context.Context, shown follow.Shown, chain []*x5
 		shown.Key, shown.Temporary = wire.KeyFingerprint(chain[0]), isTemporary(chain[0])
 		shown.Chain = chain
 	}
-	return follow.Advise(t.follow.CheckKey(ctx, shown), t.NameAt(shown.Address))
+	err := t.follow.CheckKey(ctx, shown)
+	wrong, _ := errors.AsType[*follow.KeyError](err)
+	t.wrongKeys.Store(shown.Address, wrong)
+	return follow.Advise(err, t.NameAt(shown.Address))
+}
+
+// WrongKey reports whether the last login of this node at an address has refused the server's key. That result
+// lapses when the cluster accepts that key, or remembers another one than it did then.
+func (t *Verifier) WrongKey(address string) bool {
+	last, _ := t.wrongKeys.Load(address)
+	wrong, _ := last.(*follow.KeyError)
+	if wrong == nil {
+		return false
+	}
+	keys, _ := t.follow.Keys(address) // the logins report the error
+	return keys.Key == wrong.Remembered && keys.Check(wrong.Shown) != nil
 }
 
 // isTemporary reports whether a MariaDB without ssl_cert has made a certificate at its start.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/fleet"
+	"kingbus/internal/mysql/wire"
 )
 
 // The port forwards only to a server that the cluster has accepted as its source. The leader does that with each link,
@@ -81,10 +82,17 @@ func (p *Port) lookAt(ctx context.Context, address string) (wait bool, err error
 	return why != "", nil
 }
 
-// Recognize looks at a source that the leader or this node has refused, even if no client connects.
+// Recognize looks at a source that the leader or this node has refused, even if no client connects. It also checks the
+// pinned key while the port holds its connections, because no leader does that then.
 func (p *Port) Recognize(ctx context.Context) {
 	address, link := p.Router.LastKnown(), p.Fleet.Host.Link()
 	if address != "" && (link.Diverged || p.seen.of(address).stranger != "") {
 		_, _ = p.lookAt(ctx, address) // the status has the errors of the link
+	}
+	f := p.Following.Load()
+	if p.Admission.sawWrongKey(f) || f.Source.TLS == wire.TLSPinned && p.forwarder.Status().Suspended {
+		ctx, cancel := context.WithTimeout(ctx, fleet.SlowTime)
+		defer cancel()
+		_ = p.Uplink.LoginAt(ctx, f.Source.Addr()) // the login records the result for Admission.WrongKey
 	}
 }

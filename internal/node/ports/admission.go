@@ -19,6 +19,8 @@ type Admission struct {
 	Links     meta.Section[*linkstatus.Report]
 	// Emergency reports whether this node forwards without a majority.
 	Emergency func() bool
+	// WrongKey is trust.Verifier.WrongKey.
+	WrongKey func(address string) bool
 
 	sourceKey atomic.Pointer[bool] // whether the source has shown the right key; nil if not known
 	// caughtUp has the result of LeaderChanged when this node last caught up: see upToDate.
@@ -88,11 +90,20 @@ func (a *Admission) catchUpUntil(ctx context.Context, changed <-chan struct{}) e
 	return a.Stream.CatchUp(ctx)
 }
 
-// trusted reports whether applications may connect to the source. With --source-tls=pinned, they may
-// do so once the source has shown the remembered key to the leader, and until it shows another one.
+// sawWrongKey reports whether a login of this node has found a wrong key at a pinned source. The leader cannot know
+// that while its link lasts, and a node without a majority has no leader.
+func (a *Admission) sawWrongKey(f *logins.Following) bool {
+	return f.Source.TLS == wire.TLSPinned && a.WrongKey(f.Source.Addr())
+}
+
+// trusted reports whether applications may connect to the source. With --source-tls=pinned, they may do so once the
+// source has shown the remembered key to the leader, and until it shows another one to the leader or to this node.
 func (a *Admission) trusted(f *logins.Following) bool {
 	if f.Source.TLS != wire.TLSPinned {
 		return true
+	}
+	if a.sawWrongKey(f) {
+		return false
 	}
 	last := a.sourceKey.Load()
 	if a.Stream.Cluster().Leading() != nil {

@@ -210,6 +210,8 @@ func (p *Port) Primary() string {
 func (p *Port) noPrimary() primaryproxy.Reason {
 	switch {
 	case p.Emergency.Open():
+	case p.Admission.sawWrongKey(p.Following.Load()):
+		return primaryproxy.SourceUntrusted
 	case p.Admission.caughtUp.Load() == nil:
 		return primaryproxy.NoMajority
 	case !p.Admission.trusted(p.Following.Load()) && p.Admission.sourceKey.Load() != nil:

@@ -44,6 +44,7 @@ func TestCuts(t *testing.T) {
 	seed := cmp.Or(*cutSeed, seed.Of(t))
 	x := newPartitions(t)
 	x.majorityReturns()
+	x.wrongKeyMeanwhile()
 	x.failoverMeanwhile(3, false)
 	if need.More(t, false, true) {
 		x.failoverMeanwhile(5, true)
@@ -137,7 +138,7 @@ func (x *partitions) startNodes(dir string, names []string) {
 		n := &rig.Node{Process: rig.NewProcess(x.t, dir, name, x.source, "--node-name", name,
 			"--mysql-listen", h.Address+":3307",
 			"--peer-listen", h.Address+":8407", "--initial-cluster", strings.Join(initial, ","), "--peer-insecure",
-			"--primary-listen", h.Address+":3306", "--failover=auto")}
+			"--primary-listen", h.Address+":3306", "--failover=auto", "--source-tls=pinned")}
 		n.Host, x.c.Nodes[name] = h, n
 		n.Start()
 	}

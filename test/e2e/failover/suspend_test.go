@@ -69,6 +69,35 @@ func (x *partitions) majorityReturns() {
 	x.equal()
 }
 
+// wrongKeyMeanwhile: the source loads another key while no node has a majority. n1 must notice that by itself, and
+// forward again when the right key is back.
+func (x *partitions) wrongKeyMeanwhile() {
+	t, n := x.t, x.c.Nodes["n1"]
+	files, err := x.source.Query(t.Context(), "SELECT @@ssl_ca, @@ssl_cert, @@ssl_key")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, install := newKey(t, x.source)
+	s := x.suspend(7, append(waysOf("n1", "n2", "n3"), waysOf("n2", "n3")...))
+	install()
+	began := time.Now()
+	for name, result := range map[string]<-chan error{"commit": s.commit, "write": s.write, "read": s.read} {
+		if err := <-result; !rig.LostConnection(err) {
+			t.Errorf("the %s at a source with a wrong key: %v", name, err)
+		}
+	}
+	t.Logf("n1 has closed its connections %v after the new key", time.Since(began))
+	rig.Execute(t, x.source, fmt.Sprintf("SET GLOBAL ssl_ca = '%s', ssl_cert = '%s', ssl_key = '%s'; "+
+		"SET sql_log_bin = 0; ALTER INSTANCE RELOAD TLS", files[0][0], files[0][1], files[0][2]))
+	x.hosts.Heal()
+	awaitEvents(t, n, "cut at n1", "the source has not shown its pinned key")
+	for _, n := range x.c.Nodes {
+		n.Await("the open port", func(s api.Status) bool { return s.Port.Target != "" && !s.Port.Suspended })
+	}
+	x.settle()
+	x.equal()
+}
+
 // failoverMeanwhile cuts the source and n1 off, and the other nodes fail over. No held statement may get a response,
 // and no held request may reach the former source. With confirm, that server confirms its waiting commits, and the cut
 // outlasts the suspension.
