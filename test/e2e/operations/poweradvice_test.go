@@ -11,6 +11,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/health"
+	"kingbus/internal/health/verdict"
 	"kingbus/test/kit/ledger"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -113,7 +114,8 @@ func (b blackout) findSource() {
 		if !s.Source.Connected && strings.Contains(s.Source.NextStep, "after a power loss") {
 			var out string
 			if out, err = b.obey(s.Source.NextStep, forced); strings.Contains(out, "--despite") {
-				_, err = b.obey(s.Source.NextStep, forced, b.replica.name, "--despite", health.CrashedRelaxed)
+				codes := health.CrashedRelaxed + "," + verdict.LossRefusal // followAdvice counts what is lost
+				_, err = b.obey(s.Source.NextStep, forced, b.replica.name, "--despite", codes)
 			}
 		}
 		return cmp.Or(err, wait.That(s.Source.Connected, "the next step is: %s", s.Source.NextStep))
