@@ -50,6 +50,7 @@ func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
 	log := n.log.With("part", "admin")
 	a.notifier = n.newNotifier(func() webhook.View { return a.server.View() })
 	commands := switchover.NewCommands(n.servers).WithPorts(n.port.Drainers)
+	commands.RecentDDL = n.recentDDL
 	servers := managedServers{n.servers.Store, n.servers, n.rejoiner, commands}
 	group := recorded.Group{Node: n.stream.Cluster(), Journal: n.journal, Watcher: n.watcher, Placer: n.placer}
 	a.server, err = admin.New(admin.Config{

@@ -31,6 +31,21 @@ func TestOpenCleanUp(t *testing.T) {
 	send(t, server, client, okWith(0))
 }
 
+// TestOverdue: only a driver that has restored autocommit before delays a switchover, and only until it does so again.
+func TestOverdue(t *testing.T) {
+	source, f := listen(t), forwarder(noLogin, exempt)
+	f.Target(source.Addr().String())
+	address, _ := serve(t, f)
+	client, server := loggedIn(t, address, source)
+	for i, s := range []string{manual, "COMMIT", autocommit, manual, "COMMIT", autocommit} {
+		send(t, client, server, query(s))
+		send(t, server, client, okWith(0))
+		if got := f.Overdue(t.Context(), tidyTime); got != (i == 4) {
+			t.Errorf("after statement %d, %s: got %t", i, s, got)
+		}
+	}
+}
+
 // TestCuts: the port counts each connection that loses a response once, whether the node or the source closes it.
 func TestCuts(t *testing.T) {
 	for _, why := range []Reason{NoMajority, Draining, SourceUnreachable} {

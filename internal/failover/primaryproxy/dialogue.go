@@ -173,6 +173,9 @@ func (d *dialogue) advance(ok bool, now time.Duration) {
 		k = short
 	}
 	if k == ends {
+		if d.stage == finished && !d.doubtful && d.cleanUps < maxCleanUps && now-d.endedAt > restoreTime {
+			d.toggled = 0 // the short requests since the last COMMIT were the next transaction, and no clean-up
+		}
 		d.doubtful, d.endedAt = !ok, now
 	}
 	if d.cleansUp(k) {

@@ -70,6 +70,18 @@ func (f *Forwarder) Drain(ctx context.Context, limit time.Duration) {
 	}
 }
 
+// Overdue reports whether a client owes a clean-up now, and does not send it within limit. It holds nobody, so a
+// switchover can find out before its drain whether that client is stalled, or leaves autocommit off.
+func (f *Forwarder) Overdue(ctx context.Context, limit time.Duration) bool {
+	owing, _ := f.unfinished()
+	for late := time.Now().Add(limit); ; {
+		owing = slices.DeleteFunc(owing, func(c *connection) bool { return !c.owesCleanUp() })
+		if len(owing) == 0 || time.Now().After(late) || !notify.Pause(ctx, time.Millisecond) {
+			return len(owing) > 0
+		}
+	}
+}
+
 // Pause begins a drain during which new connections wait. It lasts until Resume, even if the target changes.
 func (f *Forwarder) Pause() {
 	f.mu.Lock()

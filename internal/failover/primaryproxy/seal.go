@@ -115,6 +115,13 @@ func (c *connection) unsettled(orSeal bool) bool {
 	return open
 }
 
+// owesCleanUp reports whether a drain that begins now could wait for a clean-up until it is cancelled.
+func (c *connection) owesCleanUp() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.dialogue.toggled >= sureToggles && c.dialogue.expects(moment{now: time.Since(c.since)})
+}
+
 // seal ends the requests of a connection. The caller holds mu.
 func (c *connection) seal() {
 	c.sealed.Store(true)

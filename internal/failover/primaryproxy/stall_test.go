@@ -122,3 +122,28 @@ func TestQueryAttributes(t *testing.T) {
 		}
 	}
 }
+
+// TestJobWithoutAutocommit: only the first COMMIT of a job that leaves autocommit off looks like that of a stalled
+// driver, even if its statements are as short as a clean-up.
+func TestJobWithoutAutocommit(t *testing.T) {
+	const shortUpdate, readWrite = "UPDATE jobs SET n = n + 1", "SET SESSION TRANSACTION READ WRITE"
+	for _, c := range []struct {
+		late    []string
+		expects bool
+	}{
+		{nil, true},
+		{[]string{"ROLLBACK"}, true},
+		{[]string{"ROLLBACK", readWrite}, true},
+		{[]string{readWrite}, true},
+		{[]string{shortUpdate, "COMMIT"}, false},
+		{[]string{longInsert, "COMMIT"}, false},
+	} {
+		k := overTLS(emptyCertificate)
+		k.run(manual, autocommit, manual, shortUpdate, "COMMIT")
+		k.now += 5 * time.Second
+		k.run(c.late...)
+		if got := k.expects(moment{now: k.now + time.Second}); got != c.expects {
+			t.Errorf("after %q, the port expects a clean-up: %t", c.late, got)
+		}
+	}
+}

@@ -24,13 +24,17 @@ import (
 type Commands struct {
 	fleet *fleet.Fleet
 	ports routing.Ports // may be nil
+	// RecentDDL returns the leader's result of Runner.RecentDDL. Optional.
+	RecentDDL func(context.Context) (RecentDDL, error)
 }
 
 // NewCommands returns the Commands of a node.
 func NewCommands(f *fleet.Fleet) *Commands { return &Commands{fleet: f} }
 
 // WithPorts returns Commands that drain the ports before a handover ends the sessions of applications.
-func (m *Commands) WithPorts(ports routing.Ports) *Commands { return &Commands{m.fleet, ports} }
+func (m *Commands) WithPorts(ports routing.Ports) *Commands {
+	return &Commands{m.fleet, ports, m.RecentDDL}
+}
 
 // Start calls Store.Begin. It catches up first, because this node may not know the last switch yet.
 func (m *Commands) Start(ctx context.Context, want roster.Switch, now time.Time) (roster.Switch, error) {

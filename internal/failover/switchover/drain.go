@@ -49,6 +49,12 @@ func (r *Runner) awaitLull(ctx context.Context, sw *roster.Switch, from mysqlctl
 	}
 }
 
+// overdue reports whether a clean-up would cancel the drain. A job that leaves autocommit off looks like a stalled
+// driver until its next transaction, or for some seconds.
+func (r *Runner) overdue(ctx context.Context, sw *roster.Switch) bool {
+	return r.cfg.Overdue != nil && !sw.Overrules(cutOffCode) && r.cfg.Overdue(ctx)
+}
+
 // tooLong returns the error with which a write ends a switchover.
 func tooLong(w mysqlctl.Write, result string) error {
 	return withWriteAdvice(fmt.Errorf("a write has not finished in time, so %s: %w", result,

@@ -93,6 +93,7 @@ func (m *Commands) DryRun(ctx context.Context, want roster.Switch) (roster.Switc
 			sw.Warnings = append(sw.Warnings, subject+f.Line())
 		}
 		sw.Warnings = append(sw.Warnings, m.writeWarnings(ctx, from)...)
+		sw.Warnings = append(sw.Warnings, m.migrationWarnings(ctx, want)...)
 	}
 	return sw, nil
 }

@@ -1,6 +1,7 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,7 +21,8 @@ const quietTime, quietEvery = 3 * time.Second, 200 * time.Millisecond
 // migrationError is the error of a switchover that could cut a migration.
 type migrationError struct{ error }
 
-// awaitQuiet is awaitLull, and also waits for the end of a migration, for as long as the switch allows for a replica.
+// awaitQuiet is awaitLull, and also waits for the end of a migration and for overdue clean-ups, for as long as the
+// switch allows for a replica. The drain judges a clean-up that is still overdue then.
 func (r *Runner) awaitQuiet(ctx context.Context, sw *roster.Switch, from mysqlctl.Server) (bool, error) {
 	late := time.Now().Add(time.Duration(sw.Seconds*float64(time.Second)) + quietTime)
 	for waited := false; ; waited = true {
@@ -29,8 +31,11 @@ func (r *Runner) awaitQuiet(ctx context.Context, sw *roster.Switch, from mysqlct
 			return true, err
 		}
 		err = r.migration(ctx, sw, r.runningDDL(ctx, sw, from), "nothing was changed")
-		if err == nil || time.Now().After(late) || !notify.Pause(ctx, quietEvery) {
+		if err == nil && !r.overdue(ctx, sw) || time.Now().After(late) || !notify.Pause(ctx, quietEvery) {
 			return waited || lulled, err
+		}
+		if err := sw.Current(r.fleet.Now()); err != nil { // a failover must not wait for this step
+			return true, err
 		}
 	}
 }
@@ -67,12 +72,8 @@ func (r *Runner) migration(ctx context.Context, sw *roster.Switch, ddl, state st
 	if r.cfg.DDL == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, writesTime)
-	defer cancel()
-	last, err := r.cfg.DDL(ctx)
-	if time.Since(last.At) < quietTime {
-		ddl = last.Text
-	}
+	recent, err := r.RecentDDL(ctx, struct{}{})
+	ddl = cmp.Or(recent.Text, ddl)
 	switch {
 	case sw.Overrules(roster.MigrationCode), ddl == "" && err == nil:
 		return nil
@@ -84,4 +85,34 @@ func (r *Runner) migration(ctx context.Context, sw *roster.Switch, ddl, state st
 			"the end of the binlog: %w", state, err)
 	}
 	return migrationError{sw.Offer(err, sw.To, roster.MigrationCode)}
+}
+
+// RecentDDL has the last step of a migration that may be running, or "". The leader sends it to other nodes.
+type RecentDDL struct {
+	Text string `json:"ddl,omitempty"`
+}
+
+// RecentDDL works only on the leader, and needs Config.DDL.
+func (r *Runner) RecentDDL(ctx context.Context, _ struct{}) (recent RecentDDL, err error) {
+	ctx, cancel := context.WithTimeout(ctx, writesTime)
+	defer cancel()
+	last, err := r.cfg.DDL(ctx)
+	if time.Since(last.At) < quietTime {
+		recent.Text = last.Text
+	}
+	return recent, err
+}
+
+// migrationWarnings names a migration even between two of its statements.
+func (m *Commands) migrationWarnings(ctx context.Context, want roster.Switch) []string {
+	if m.RecentDDL == nil || want.Overrules(roster.MigrationCode) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, writesTime)
+	defer cancel()
+	recent, _ := m.RecentDDL(ctx) // the switchover asks again, and a leader before 0.10.0 ignores migrations
+	if recent.Text == "" {
+		return nil
+	}
+	return []string{"the switchover is refused unless this migration ends in time: " + recent.Text}
 }

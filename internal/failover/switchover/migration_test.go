@@ -108,6 +108,25 @@ func TestMigration(t *testing.T) {
 	})
 }
 
+// TestOverdueCleanUp: a switchover waits for a clean-up before its drain, but leaves the refusal to the drain.
+func TestOverdueCleanUp(t *testing.T) {
+	for length, waits := range map[time.Duration]bool{6 * time.Second: true, 24 * time.Hour: false} {
+		runBubble(t, length.String(), func(t *testing.T) {
+			s, end := newMigrationScene(t), time.Now().Add(length)
+			s.r.cfg.Overdue = func(context.Context) bool {
+				if step := s.r.fleet.Now().Last().Step; step != roster.StepCheck {
+					t.Errorf("applications wait for the step %s", step)
+				}
+				return time.Now().Before(end)
+			}
+			s.switches()
+			if waited := !time.Now().Before(end); waited != waits {
+				t.Errorf("the switchover has waited for the clean-up: %t", waited)
+			}
+		})
+	}
+}
+
 // TestSuspectJustBefore: the watch has not read the DDL with own values when the check begins.
 func TestSuspectJustBefore(t *testing.T) {
 	runBubble(t, "own values", func(t *testing.T) {

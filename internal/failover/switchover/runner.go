@@ -37,6 +37,8 @@ type Config struct {
 	Former func() roster.Former
 	// Ports are drained before the fence of a switchover. Optional.
 	Ports routing.Ports
+	// Overdue reports whether a client of a port is late with the clean-up after its COMMIT. Optional.
+	Overdue func(context.Context) bool
 	// DDL is ddlwatch.Watcher.CatchUp. Without it, a switchover ignores migrations.
 	DDL func(context.Context) (ddlwatch.Migration, error)
 }

@@ -3,6 +3,8 @@ package ports
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 
 	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/routing"
@@ -11,8 +13,40 @@ import (
 	"kingbus/internal/raftlog/meta"
 )
 
-// requestDrain gives any node a routing.DrainRequest.
-const requestDrain = "drain"
+const (
+	// requestDrain gives any node a routing.DrainRequest.
+	requestDrain = "drain"
+	// requestOverdue asks any node for Forwarder.Overdue. Nodes before 0.10.0 refuse it.
+	requestOverdue = "overdue"
+)
+
+// Overdue reports whether a client of any port is late with its clean-up. It leaves a silent node to the drain.
+func (p *Port) Overdue(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(cluster.Frequent(ctx), primaryproxy.PauseTime)
+	defer cancel()
+	members := p.Stream.Cluster().Members()
+	answers := make([]overdueAnswer, len(members))
+	var asked sync.WaitGroup
+	for i, m := range members {
+		asked.Go(func() {
+			if m.Self {
+				answers[i], _ = p.answerOverdue(ctx, struct{}{})
+			} else if m.Up {
+				_ = meta.AskMember(ctx, p.Stream.Cluster(), m.Name, requestOverdue, struct{}{}, &answers[i])
+			}
+		})
+	}
+	asked.Wait()
+	return slices.Contains(answers, overdueAnswer{true})
+}
+
+type overdueAnswer struct {
+	Overdue bool `json:"overdue,omitempty"`
+}
+
+func (p *Port) answerOverdue(ctx context.Context, _ struct{}) (overdueAnswer, error) {
+	return overdueAnswer{p.forwarder != nil && p.forwarder.Overdue(ctx, primaryproxy.OrdinaryTime)}, nil
+}
 
 // Drainers implements routing.Ports. A node that seems down may only be stalled, so it is asked if it had clients.
 func (p *Port) Drainers() map[string]routing.AskPort {

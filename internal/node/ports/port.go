@@ -107,6 +107,7 @@ func (p *Port) Open(l net.Listener) {
 	p.listener, p.forwarder, p.drainer = l.(*net.TCPListener), f, routing.NewDrainer(f)
 	p.Applications.ports = f.Ports
 	meta.Handle(p.Requests, requestDrain, p.drainer.Answer)
+	meta.Handle(p.Requests, requestOverdue, p.answerOverdue)
 	p.notePort() // the forwarder must not have a target yet
 	p.answerConnections()
 }

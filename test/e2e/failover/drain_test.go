@@ -46,6 +46,7 @@ func TestPlannedWork(t *testing.T) {
 				return
 			}
 			x.longStatements()
+			x.betweenDDL()
 			x.readingWrite()
 			x.stalledClient()
 			if need.More(t, false, true) {
@@ -248,6 +249,17 @@ func (x *planned) longStatements() {
 	)
 }
 
+// betweenDDL: the dry run at each node names a migration whose last statement has just ended.
+func (x *planned) betweenDDL() {
+	for _, n := range x.c.Nodes {
+		wait.For(x.t, "the warning at "+n.Name, func() error {
+			rig.Execute(x.t, x.source, "CREATE TABLE blog.step (v INT PRIMARY KEY); DROP TABLE blog.step")
+			out, _ := n.Run("source", "switch", x.replica.Name, "--dry-run")
+			return wait.That(strings.Contains(out, "unless this migration ends"), "%s", out)
+		})
+	}
+}
+
 // switchWhileReady returns the output of a switchover. The node must stay ready during the drain, because HAProxy
 // would otherwise end its sessions.
 func (x *planned) switchWhileReady(n *rig.Node) string {
@@ -289,25 +301,40 @@ func (x *planned) readingWrite() {
 	}
 }
 
-// stalledClient: a driver that stalls after its COMMIT cancels the switchover, and can still restore autocommit.
+// stalledClient: a driver stalls after its COMMIT, and a job that looks the same leaves autocommit off. The switchover
+// waits for both, and holds nobody meanwhile.
 func (x *planned) stalledClient() {
+	const off, on, write = "SET autocommit=0", "SET autocommit=1", "INSERT INTO locked VALUES ('')"
 	t, n := x.t, x.c.Nodes["n1"]
-	c, err := wire.Dial(t.Context(), rig.RepeaterLogin(n.PrimaryListen, true))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	run := func(statements ...string) {
-		for _, s := range statements {
-			if _, err := c.Exec(t.Context(), s); err != nil {
-				t.Fatalf("%s: %v", s, err)
+	commit := func(at *rig.Node) (run func(...string)) {
+		c, err := wire.Dial(t.Context(), rig.RepeaterLogin(at.PrimaryListen, true))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = c.Close() })
+		run = func(statements ...string) {
+			for _, s := range statements {
+				if _, err := c.Exec(t.Context(), s); err != nil {
+					t.Errorf("%s at %s: %v", s, at.Name, err)
+				}
 			}
 		}
+		run(off, on, off, write, "COMMIT")
+		return run
 	}
-	const off, on = "SET autocommit=0", "SET autocommit=1"
-	run(off, on, off, "INSERT INTO locked VALUES ('')", "COMMIT")
-	rig.Wants(t, x.switchWhileReady(n), "clean-up after it has not finished in time", "the source was not changed")
-	run(on)
+	driver, job := commit(n), commit(x.c.Nodes["n2"])
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	clients.Go(func() {
+		time.Sleep(3 * time.Second) // the stall outlasts a drain
+		driver(on)
+		time.Sleep(2 * time.Second)
+		job(write, "COMMIT")
+	})
+	if out, err := n.Run("source", "switch", x.replica.Name, "--timeout=1m"); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	x.source, x.replica = x.replica, x.source
 }
 
 // longRead does not prevent a switchover, which records that it has cut it off.
