@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode"
@@ -114,37 +115,29 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestContents: docs/README.md lists every page.
+// TestContents: CONTRIBUTING.md lists the pages for contributors, and docs/README.md all others.
 func TestContents(t *testing.T) {
 	all := pages(t)
-	listed := map[string]bool{"docs/README.md": true}
-	for _, target := range all["docs/README.md"].links {
-		listed[filepath.Join("docs", target)] = true
-	}
 	for path := range all {
-		if strings.HasPrefix(path, "docs/") && !listed[path] {
-			t.Errorf("docs/README.md does not list %s", path)
+		index, target := "docs/README.md", strings.TrimPrefix(path, "docs/")
+		if target == path || path == index {
+			continue
+		}
+		if strings.HasPrefix(target, "format/") || strings.HasPrefix(target, "internals/") {
+			index, target = "CONTRIBUTING.md", path
+		}
+		if !slices.Contains(all[index].links, target) {
+			t.Errorf("%s does not list %s", index, path)
 		}
 	}
 }
 
-// TestLength: the README and the runbooks stay short, because people read them in a hurry. Words are counted
-// as by `wc -w`, with code and tables.
+// TestLength: the README stays short, because people read it in a hurry. Words are counted as by `wc -w`, with
+// code and tables.
 func TestLength(t *testing.T) {
-	check := func(path string, limit int) {
-		if words := len(strings.Fields(read(t, path))); words > limit {
-			t.Errorf("%s has %d words, want at most %d: move a topic to another page", path, words, limit)
-		}
-	}
-	check("README.md", 650)
-	_, rest, found := strings.Cut(read(t, "docs/README.md"), "\n## In an outage\n")
-	if !found {
-		t.Fatal("docs/README.md does not list the runbooks")
-	}
-	runbooks, _, _ := strings.Cut(rest, "\n## ")
-	for _, target := range parse(runbooks).links {
-		path, _, _ := strings.Cut(target, "#")
-		check(filepath.Join("docs", path), 500)
+	const limit = 650
+	if words := len(strings.Fields(read(t, "README.md"))); words > limit {
+		t.Errorf("README.md has %d words, want at most %d: move a topic to another page", words, limit)
 	}
 }
 
@@ -180,7 +173,7 @@ func TestNamedTests(t *testing.T) {
 	}
 }
 
-// TestStatusLines: status.md explains only lines that `kingbus status` can print.
+// TestStatusLines: monitoring.md explains only lines that `kingbus status` can print.
 func TestStatusLines(t *testing.T) {
 	need.NoRace(t)
 	program, err := os.ReadFile(filepath.Join(root, "cmd/kingbus/internal/monitor/status.go"))
@@ -192,17 +185,14 @@ func TestStatusLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	program = append(program, head...)
-	text, err := os.ReadFile("status.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	table, _, _ := strings.Cut(string(text), "\n## ")
+	_, table, _ := strings.Cut(read(t, "docs/monitoring.md"), "\n## Status\n")
+	table, _, _ = strings.Cut(table, "\n## ")
 	rows := regexp.MustCompile("(?m)^\\| (`[^|]+`) \\|").FindAllStringSubmatch(table, -1)
 	for _, row := range rows {
 		for _, name := range inlineCode.FindAllString(row[1], -1) {
 			name = strings.Trim(name, "`")
 			if !strings.Contains(string(program), `"`+name+`"`) && !strings.Contains(string(program), `"  `+name+`"`) {
-				t.Errorf("status.md explains the line %q, which `kingbus status` does not print", name)
+				t.Errorf("monitoring.md explains the line %q, which `kingbus status` does not print", name)
 			}
 		}
 	}

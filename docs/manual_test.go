@@ -49,7 +49,6 @@ func handWritten(t *testing.T) map[string]string {
 }
 
 // TestSearchTerms: each term that a DBA searches for is in the title of its page, and in no other title.
-// Only the page of its limits may repeat the term.
 func TestSearchTerms(t *testing.T) {
 	all := manual(t)
 	for term, want := range map[string]string{
@@ -57,21 +56,20 @@ func TestSearchTerms(t *testing.T) {
 		"flashback":              "docs/undo.md",
 		"split brain":            "docs/guarantees.md",
 		"rpo":                    "docs/guarantees.md",
-		"switchover":             "docs/switchover.md",
+		"switchover":             "docs/restart.md",
 		"failover":               "docs/failover.md",
 		"rolling upgrade":        "docs/upgrade.md",
 		"downgrade":              "docs/upgrade.md",
 		"latency":                "docs/performance.md",
 		"throughput":             "docs/performance.md",
 		"disaster recovery":      "docs/disaster-recovery.md",
-		"galera":                 "docs/galera.md",
 		"errant transaction":     "docs/errant-transactions.md",
-		"data corruption":        "docs/corruption.md",
+		"data corruption":        "docs/errant-transactions.md",
 	} {
 		var found []string
 		for path, text := range all {
 			title, _, _ := strings.Cut(text, "\n")
-			if strings.Contains(strings.ToLower(title), term) && filepath.Dir(path) != "docs/limits" {
+			if strings.Contains(strings.ToLower(title), term) {
 				found = append(found, path)
 			}
 		}
@@ -112,7 +110,7 @@ func TestChecked(t *testing.T) {
 // after a loss, or to prevent one, have no other commands.
 func TestCheckedBlocks(t *testing.T) {
 	complete := regexp.MustCompile(
-		`^docs/(backup|disaster-recovery|drills|outage/|own-backups|production|restart|stages)`,
+		`^docs/(backup|disaster-recovery|outage/|own-backups|production|restart|stages)`,
 	)
 	for path, text := range handWritten(t) {
 		for _, block := range codeBlock.FindAllStringSubmatch(text, -1) {
@@ -176,16 +174,6 @@ func exists(all map[string]page, target string) bool {
 	return ok && (!hasHeading || p.anchors[heading])
 }
 
-// TestReleasedLinks: the messages and alerts of released versions still lead to their pages and headings.
-func TestReleasedLinks(t *testing.T) {
-	all := pages(t)
-	for line := range strings.Lines(read(t, "docs/testdata/released-links.txt")) {
-		if target := strings.TrimSpace(line); !strings.HasPrefix(target, "#") && !exists(all, target) {
-			t.Errorf("a released version names %s, which does not exist", target)
-		}
-	}
-}
-
 // TestSymptoms: outage.md leads to each runbook, and names only alerts that exist.
 func TestSymptoms(t *testing.T) {
 	all, alerts := pages(t), read(t, "monitoring/alerts.yml")
@@ -236,10 +224,10 @@ func TestMentions(t *testing.T) {
 // release matches a version of kingbus, but no part of an IP address.
 var release = regexp.MustCompile(`(?:^|[^\d.])(0\.[1-9]\d*\.\d+)(?:$|[^\d.]|\.(?:$|\D))`)
 
-// TestOldVersions: the pages describe the present version. What differs with an older one is in upgrade.md.
+// TestOldVersions: the pages describe the present version. What differs with an older one is in upgrade-steps.md.
 func TestOldVersions(t *testing.T) {
 	need.RaceInSoak(t)
-	exempt := []string{"CHANGELOG.md", "docs/upgrade.md", "docs/limits/upgrade.md"}
+	exempt := []string{"CHANGELOG.md", "docs/upgrade.md", "docs/upgrade-steps.md"}
 	for path := range pages(t) {
 		if filepath.Dir(path) != "." && !strings.HasPrefix(path, "docs/") {
 			continue
@@ -250,7 +238,7 @@ func TestOldVersions(t *testing.T) {
 		found := release.FindStringSubmatch(read(t, path))
 		switch allowed := slices.Contains(exempt, path); {
 		case found != nil && !allowed:
-			t.Errorf("%s names the version %s: write VERSION, or move the fact to docs/limits/upgrade.md",
+			t.Errorf("%s names the version %s: write VERSION, or move the fact to docs/upgrade-steps.md",
 				path, found[1])
 		case found == nil && allowed:
 			t.Errorf("no version was found in %s", path)

@@ -88,16 +88,18 @@ func TestLogins(t *testing.T) {
 	}
 }
 
-// TestPaths checks that the files and folders in ARCHITECTURE.md exist.
+// TestPaths checks that the files and folders exist which the maps of the code name.
 func TestPaths(t *testing.T) {
-	text, err := os.ReadFile("../ARCHITECTURE.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	paths := regexp.MustCompile("`((?:cmd|internal|docs|test)/[^` ]+)`")
-	for _, name := range paths.FindAllStringSubmatch(string(text), -1) {
-		if _, err := os.Stat(filepath.Join("..", name[1])); err != nil {
-			t.Errorf("ARCHITECTURE.md names %s: %v", name[1], err)
+	for _, page := range []string{"ARCHITECTURE.md", "docs/internals/code-map.md"} {
+		text, err := os.ReadFile(filepath.Join("..", page))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range paths.FindAllStringSubmatch(string(text), -1) {
+			if _, err := os.Stat(filepath.Join("..", name[1])); err != nil {
+				t.Errorf("%s names %s: %v", page, name[1], err)
+			}
 		}
 	}
 }

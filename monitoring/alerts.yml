@@ -53,14 +53,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "confirmed commits can now be lost with the source"
-          runbook_url: "file:///usr/share/doc/kingbus/docs/semi-sync.md#strict-semi-sync"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/guarantees.md#strict-semi-sync"
           next_step: "kingbus status says why; kingbus check has the fix"
       - alert: KingbusFailoverHappened
         expr: abs(time() - max by (job) (kingbus_failover_last_timestamp_seconds > 0)) < 3600
         labels: {severity: warning}
         annotations:
           summary: "a failover has replaced the source within the last hour"
-          runbook_url: "file:///usr/share/doc/kingbus/docs/rejoin.md"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/failover.md#rejoin-the-old-source"
           next_step: "kingbus events shows the cause, and kingbus server list whether the old source is a replica again"
       - alert: KingbusNodeDown
         expr: up{job="kingbus"} == 0
@@ -153,7 +153,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "primary-listen on {{ $labels.instance }} refuses connections: {{ $labels.reason }}"
-          runbook_url: "file:///usr/share/doc/kingbus/docs/primary-listen.md#monitoring"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/primary-listen.md#who-is-connected"
           next_step: "kingbus status on that node counts the refusals, and says whether applications can write"
       - alert: KingbusPortHolds
         expr: >-

@@ -62,7 +62,7 @@ install)
 	copy "$share/doc/kingbus" README.md CHANGELOG.md SECURITY.md LICENSE*
 	copy "$share/doc/kingbus" monitoring/alerts.yml monitoring/alertmanager.yml monitoring/dashboard.json
 	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg docs/*.png
-	for part in cdc format limits outage; do
+	for part in format internals outage; do
 		copy "$share/doc/kingbus/docs/$part" docs/$part/*.md
 	done
 	if system; then

@@ -17,7 +17,7 @@ mysql-listen: 127.0.0.1:3307
 #admin-tls-key: /etc/kingbus/admin.key
 
 # A cluster: `kingbus init` and `kingbus join` replace this file. For the way by hand,
-# see /usr/share/doc/kingbus/docs/cluster.md.
+# see /usr/share/doc/kingbus/docs/install.md#create-a-cluster.
 #node-name: k1
 #peer-listen: k1:8407
 #initial-cluster: k1=k1:8407,k2=k2:8407,k3=k3:8407
@@ -27,5 +27,5 @@ mysql-listen: 127.0.0.1:3307
 #archive: s3://BUCKET/PREFIX?region=NAME
 #archive-identity-file: /etc/kingbus/archive.key   # the same on all nodes; from `kingbus archive key`
 
-# Encrypt the data directory, with a key from `kingbus archive key`: see docs/encryption.md.
+# Encrypt the data directory, with a key from `kingbus archive key`: see docs/security.md#encryption-at-rest.
 #data-key-file: /mnt/keys/kingbus.key

@@ -82,8 +82,8 @@ func TestInstall(t *testing.T) {
 		"lib/systemd/system/kingbus-handover@.service": 0o644,
 		"share/kingbus/mysql/kingbus-handover.conf":    0o644,
 		"share/doc/kingbus/alertmanager.yml":           0o644,
-		"share/doc/kingbus/docs/cluster.md":            0o644,
-		"share/doc/kingbus/docs/limits/failover.md":    0o644,
+		"share/doc/kingbus/docs/install.md":            0o644,
+		"share/doc/kingbus/docs/internals/protocol.md": 0o644,
 		"share/doc/kingbus/docs/outage/source-lost.md": 0o644,
 		"share/doc/kingbus/docs/console.png":           0o644,
 	} {

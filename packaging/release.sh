@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Writes the files of a release into bin/release, for `make release`: see docs/release.md.
+# Writes the files of a release into bin/release, for `make release`: see docs/internals/release.md.
 #
 #	packaging/release.sh VERSION GOOS/GOARCH…
 #

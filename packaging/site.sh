@@ -17,6 +17,7 @@ fi
 # summary prints SUMMARY.md. A "##" begins a part, and a "###" a group. The first link of a list item is a
 # chapter. Its other links are below that chapter, under the titles of their pages.
 summary() {
+	local page
 	printf '[kingbus](README.md)\n[Contents](docs/README.md)\n'
 	awk '
 		/^## / { print "\n# " substr($0, 4) "\n"; indent = ""; begun = 1 }
@@ -33,6 +34,11 @@ summary() {
 				print indent below "- [" title "](" path ")"
 			}
 		}' docs/README.md
+	# The index leaves out the pages for contributors, but the manual links to some of them.
+	printf '\n# For contributors\n\n- [Contributing](CONTRIBUTING.md)\n'
+	for page in ARCHITECTURE.md docs/internals/*.md docs/format/*.md test/cdc/README.md; do
+		echo "  - [$(sed -n '1s/^# //p' "$page")]($page)"
+	done
 }
 
 # linked prints the files to which the pages link: all pages, the pictures and the licence.
@@ -73,5 +79,6 @@ print.enable = false
 "CHANGELOG.md".enable = false
 "docs/api.md".enable = false
 "docs/format".enable = false
+"docs/internals".enable = false
 END
 mdbook build "$book" --dest-dir "$out"

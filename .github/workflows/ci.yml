@@ -1,4 +1,4 @@
-# Runs the checks, and builds the release. It publishes nothing: see docs/release.md.
+# Runs the checks, and builds the release. It publishes nothing: see docs/internals/release.md.
 name: CI
 
 on:

@@ -14,12 +14,16 @@ import (
 	"github.com/spf13/pflag"
 
 	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/settings/config"
 )
 
 var updateCommands = flag.Bool("update-commands", false, "generate docs/commands.md (make docs)")
 
 // commonFrom is the number of commands from which the page describes their flag only once.
 const commonFrom = 20
+
+// secondNames are left out of the page, which has these commands under their first names.
+var secondNames = []string{"kingbus source switch", "kingbus source failover"}
 
 const flagsHead = "\n| flag | meaning |\n| --- | --- |\n"
 
@@ -39,8 +43,9 @@ func TestCommandsPage(t *testing.T) {
 
 func commandsPage(root *cobra.Command) string {
 	var b strings.Builder
-	b.WriteString("# Commands\n\n`make docs` generates this page from the help. [Command line](command-line.md) " +
-		"has what all commands share.\n\n| command | what it does |\n| --- | --- |\n")
+	b.WriteString("# Commands\n\n`make docs` generates this page from the help. " +
+		"[Scripts and stability](stability.md) has what all commands share.\n\n" +
+		"| command | what it does |\n| --- | --- |\n")
 	all, uses := documentedBelow(root), map[string]int{}
 	var common []string
 	for _, cmd := range all {
@@ -66,7 +71,7 @@ func commandsPage(root *cobra.Command) string {
 // documentedBelow includes the groups, because some of them also run by themselves.
 func documentedBelow(cmd *cobra.Command) (all []*cobra.Command) {
 	for _, sub := range cmd.Commands() {
-		if documented(sub) {
+		if documented(sub) && !slices.Contains(secondNames, sub.CommandPath()) {
 			all = append(append(all, sub), documentedBelow(sub)...)
 		}
 	}
@@ -78,7 +83,7 @@ func writeCommandSection(b *strings.Builder, cmd *cobra.Command, common []string
 	if use := strings.TrimSuffix(cmd.UseLine(), " [flags]"); use != cmd.CommandPath() {
 		fmt.Fprintf(b, "`%s`\n\n", use)
 	}
-	b.WriteString(helpMarkdown(cmdText(cmd)))
+	b.WriteString(helpMarkdown(strings.TrimSuffix(cmdText(cmd), cli.ExitCodes))) // the page has them once
 	if cmd.Example != "" {
 		b.WriteString("\n" + helpMarkdown(cmd.Example))
 	}
@@ -93,6 +98,9 @@ func writeCommandSection(b *strings.Builder, cmd *cobra.Command, common []string
 			own = append(own, row)
 		}
 	}
+	if isServe(cmd) {
+		b.WriteString("\n[Settings](configuration.md) has the flags for the settings. These are the others:\n")
+	}
 	if len(own) > 0 {
 		b.WriteString(flagsHead + strings.Join(own, ""))
 	}
@@ -101,10 +109,19 @@ func writeCommandSection(b *strings.Builder, cmd *cobra.Command, common []string
 	}
 }
 
+func isServe(cmd *cobra.Command) bool { return cmd.CommandPath() == "kingbus serve" }
+
+// shownFlags leaves out the settings of a node, which have a page of their own.
 func shownFlags(cmd *cobra.Command) (all []*pflag.Flag) {
+	omitted := map[string]bool{"help": true}
+	if isServe(cmd) {
+		for _, s := range config.Settings() {
+			omitted[s.Key] = true
+		}
+	}
 	for _, set := range []*pflag.FlagSet{cmd.NonInheritedFlags(), cmd.InheritedFlags()} {
 		set.VisitAll(func(f *pflag.Flag) {
-			if !f.Hidden && f.Name != "help" {
+			if !f.Hidden && !omitted[f.Name] {
 				all = append(all, f)
 			}
 		})

@@ -20,7 +20,7 @@ import (
 func TestDryRunList(t *testing.T) {
 	destroys := []string{
 		"backup unpin", "binlog purge", "config reset", "config set", "node remove", "node token revoke", "recover",
-		"server leave", "server rejoin", "server remove", "slot drop", "source emergency", "source failover",
+		"server leave", "server rejoin", "server remove", "slot drop", "source emergency", "failover",
 		"source new-history", "source reset", "token revoke", "user drop", "backup create",
 	}
 	keeps := []string{

@@ -36,7 +36,7 @@ func (c *Case) filter() string {
 
 // keepRows is the advice while the source is down. A rebuild is impossible then.
 const keepRows = "to keep all rows, start the source again. If it is lost for good, restore a backup to this " +
-	"server: see docs/limits/failover.md#a-replica-with-a-filter"
+	"server: see docs/failover.md#a-replica-with-a-filter"
 
 // replicationFilter begins with the priority, because a cluster with an older data format forgets a removed filter.
 func replicationFilter(c *Case) Findings {

@@ -201,7 +201,8 @@ func (c *Case) atService(f Finding) Finding {
 	if service != "" && !f.Unknown && f.ID != "privileges" && f.ID != "password_expires" &&
 		f.ID != NoAccount && len(f.SQL)+len(f.Config) > 0 {
 		f.SQL, f.Config = nil, nil
-		f.Next = "change this in the parameters of " + service + ", if it offers that: see docs/managed-mysql.md"
+		f.Next = "change this in the parameters of " + service + ", if it offers that: " +
+			"see docs/source.md#follow-rds-aurora-cloud-sql-or-azure"
 	}
 	return f
 }

@@ -19,7 +19,8 @@ func privileges(c *Case) Findings {
 		f.spares = incomplete // kingbus can read the binlog
 	}
 	if service := c.Service(); service != "" {
-		f.SQL, f.Next = nil, service+" grants only the privileges to follow a server: see docs/managed-mysql.md"
+		f.SQL, f.Next = nil, service+" grants only the privileges to follow a server: "+
+			"see docs/source.md#follow-rds-aurora-cloud-sql-or-azure"
 		if len(following) > 0 {
 			f.SQL = c.grant(strings.Join(following, ", ") + " ON *.*")
 		}

@@ -91,7 +91,7 @@ monitoring: false
 # The labels by which Prometheus selects the ServiceMonitor and the alerts: {release: prometheus}
 monitoringLabels: {}
 
-# A CronJob that makes a backup of MySQL and tests it: see docs/backup-schedule.md. It needs settings.archive.
+# A CronJob that makes a backup of MySQL and tests it: see docs/backup.md#nightly-backups. It needs settings.archive.
 backup:
   enabled: false
   # An image with kingbus in its PATH, and with mysqld in the version of your servers.

@@ -53,10 +53,10 @@ before_page() {
 		first_order=$(($(wc -l <$ledger) + 1)) other_orders=$(ask db1 "$others")
 		start_application orders
 		;;
-	production.md) before_production ;;
-	restart.md | restore-table.md | backup-schedule.md | outage/*) before_outage "$1" ;;
-	stages.md) before_stages ;;
+	production.md | production.md:set-up) before_production ;;
+	stages.md:the-four-stages) before_stages ;;
 	disaster-recovery.md:*) before_disaster "${1#*:}" ;;
+	*) [ "$site" != production ] || before_outage "$1" ;;
 	esac
 }
 
@@ -73,12 +73,12 @@ after_page() {
 		on r3 systemctl stop mysql
 		ask db1 "DROP TABLE shop.payments; DELETE FROM shop.orders WHERE what LIKE 'order %'"
 		;;
-	drills.md) after_drills ;;
-	restart.md | restore-table.md | backup-schedule.md | outage/*) after_outage ;;
-	stages.md) after_stages ;;
+	production.md) after_drills ;;
+	stages.md:the-four-stages) after_stages ;;
 	large-databases.md) after_snapshots ;;
 	disaster-recovery.md:all-servers-*) after_drill ;;
 	disaster-recovery.md:*) after_disaster ;;
+	*) [ "$site" != production ] || after_outage ;;
 	esac
 }
 

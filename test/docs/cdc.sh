@@ -1,4 +1,4 @@
-# Prepares the host c1, on which test/docs/check.sh runs the pages in docs/cdc. This script is sourced.
+# Prepares the host c1, on which test/docs/check.sh runs docs/cdc.md. This script is sourced.
 #
 # The root of c1 is an overlay on the root of this machine, which has a JDK, Python, Node.js and Go.
 # test/cdc/build.sh has built the CDC tools. c1 also has a Kafka with Kafka Connect, and
@@ -15,7 +15,7 @@
 # module needs more of them than the client that build.sh builds.
 modules() {
 	local module folder
-	module=$(sed -n 's/^ *go get //p' docs/cdc/libraries.md)
+	module=$(sed -n 's/^ *go get //p' docs/cdc.md)
 	folder=$(mktemp -d)
 	(cd "$folder" && go mod init follow && go get "$module") >"$folder/log" 2>&1 || fail "go get: $(tail -5 "$folder/log")"
 	rm -r "$folder"

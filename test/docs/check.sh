@@ -5,17 +5,18 @@
 #
 #	test/docs/check.sh [DIR]    creates the Debian in DIR, and keeps it for the next time
 #
-# DOCS_CHECK_LOG=FILE also writes the whole output to a file. DOCS_CHECK_PAGES='cluster.md accounts.md'
+# DOCS_CHECK_LOG=FILE also writes the whole output to a file. DOCS_CHECK_PAGES='production.md undo.md'
 # runs only these pages. Most pages need what the pages before them have created. PAGE.md:ANCHOR is one
 # section of a page, and production.md@mariadb is that page with MariaDB.
+# DOCS_CHECK_SITES='production stages' runs only the pages of these sites: see server_of.
 # DOCS_CHECK_SECONDS=600 gives each block more time on a busy machine.
 #
 # Each host of the pages is a set of namespaces, which end with this script. It has its own network,
 # on a bridge without other connections. Its root is an overlay on a shared Debian. dpkg installs
 # the real package of kingbus. The MySQL 9.7 servers and clients are real, too, from the cache of
 # test/kit/mysqltest. c1 has a clone of this repository in ~/kingbus. production.md runs on new
-# hosts with MySQL 8.4, and on others with MariaDB 11.8. drills.md follows both.
-# The runbooks, restart.md, restore-table.md and backup-schedule.md run on those with MySQL, and need only that
+# hosts with MySQL 8.4, and on others with MariaDB 11.8.
+# The runbooks and the pages of the part "Operate" run on those with MySQL, and need only that
 # page. stages.md gets new hosts for the other pages about backups, and for disaster recovery. The loss of
 # all machines has its own hosts for each server, which production.md sets up first. So has large-databases.md,
 # which needs loop devices, and a kernel with btrfs.
@@ -44,8 +45,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 say() { printf '== %s\n' "$*"; }
 fail() { printf 'docs-check: %s\n' "$*" >&2; exit 1; }
-# wants TEXT: succeeds if a page whose name contains TEXT will run.
-wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
+# wants TEXT: succeeds if the site "tasks" will run a page whose name contains TEXT.
+wants() { [[ $(pages_of tasks) == *"$1"* ]]; }
 . packaging/debian.sh
 . test/docs/application.sh
 . test/docs/cdc.sh
@@ -59,19 +60,25 @@ wants() { [ -z "${DOCS_CHECK_PAGES:-}" ] || [[ $DOCS_CHECK_PAGES == *"$1"* ]]; }
 . test/docs/stages.sh
 
 # Each page needs what the pages before it have created.
-pages="container.md kubernetes.md install.md automation.md:cluster accounts.md replicas.md undo.md retention.md
-	own-backups.md:make-a-dump own-backups.md:replay-files-with-mysqlbinlog archive.md
-	own-backups.md:restore-a-server restore.md search.md:find-a-position
-	replace-node.md automation.md:semi-sync semi-sync.md
-	managed-mysql.md monitoring.md status.md security.md automation.md:managed-servers switchover.md upgrade.md
-	find-source.md orchestrator.md reads.md
-	cdc.md cdc/debezium.md cdc/flink-cdc.md cdc/canal.md cdc/maxwell.md cdc/libraries.md failover.md
-	stages.md backup.md own-backups.md:rehearse-a-restore
+pages="install.md:run-in-a-container kubernetes.md install.md:debian-package install.md:from-a-clone
+	install.md:run-one-node install.md:several-nodes-on-one-machine install.md:set-up-a-cluster-by-hand
+	replicas.md:create-accounts replicas.md:copy-the-data replicas.md:follow-kingbus replicas.md:back-to-the-source
+	archive.md:retention-on-the-nodes archive.md:a-full-disk archive.md:slots
+	own-backups.md:make-a-dump own-backups.md:replay-files-with-mysqlbinlog
+	archive.md:add-an-archive archive.md:remove-old-files own-backups.md:restore-a-server search.md:find-a-position
+	install.md:turn-on-semi-sync-by-hand guarantees.md:strict-semi-sync
+	source.md:managed-services-after-a-failover source.md:copy-the-data-of-a-managed-service
+	security.md:rotate-certificates-and-secrets install.md:add-managed-servers-by-hand upgrade.md:upgrade-mysql
+	find-source.md:open-the-port-later stages.md:migrate-from-orchestrator-or-mha cdc.md:forward-reads
+	cdc.md:steps-for-all-tools cdc.md:debezium cdc.md:flink-cdc cdc.md:canal cdc.md:maxwell cdc.md:libraries
+	failover.md:by-hand
+	stages.md:the-four-stages own-backups.md:store-your-own-copy own-backups.md:rehearse-a-restore
 	own-backups.md:bring-back-a-dropped-table disaster-recovery.md:all-nodes-are-lost
-	disaster-recovery.md:from-a-dump backup-encrypted.md
-	production.md restart.md outage/source-lost.md outage/dropped-table.md outage/wrong-delete.md
-	restore-table.md backup-schedule.md outage/majority-lost.md outage/commits-hang.md
-	production.md@mariadb drills.md disaster-recovery.md:from-a-dump-of-mariadb
+	disaster-recovery.md:from-a-dump security.md:backups-of-encrypted-tablespaces
+	production.md find-source.md:ask-with-a-load-balancer monitoring.md restart.md failover.md:automatic-failover
+	upgrade.md:upgrade-kingbus add-machine.md:replace-only-a-node outage/source-lost.md undo.md outage/wrong-delete.md
+	restore.md backup.md outage/majority-lost.md outage/commits-hang.md
+	production.md@mariadb disaster-recovery.md:from-a-dump-of-mariadb
 	disaster-recovery.md:all-servers-are-lost-too disaster-recovery.md:all-servers-are-lost-too@mariadb
 	large-databases.md"
 pages=${DOCS_CHECK_PAGES:-$(echo $pages)}
@@ -80,23 +87,30 @@ pages=${DOCS_CHECK_PAGES:-$(echo $pages)}
 declare -A server_of=([tasks]=mysql-9.7 [stages]=mysql-8.4 [production]=mysql-8.4 [mariadb]=mariadb-11.8
 	[disaster]=mysql-8.4 [disaster-mariadb]=mariadb-11.8 [snapshots]=mysql-8.4)
 
+# site_of PAGE prints the site on which it runs.
+site_of() {
+	case $1 in
+	*:all-servers-are-lost-too) echo disaster ;;
+	*:all-servers-are-lost-too@mariadb) echo disaster-mariadb ;;
+	*[@-]mariadb) echo mariadb ;;
+	production.md | monitoring.md | restart.md | undo.md | restore.md | backup.md | outage/*) echo production ;;
+	*:ask-with-a-load-balancer | *:automatic-failover | *:upgrade-kingbus | add-machine.md:*) echo production ;;
+	*:the-four-stages | disaster-recovery.md:* | *:backups-of-encrypted-tablespaces) echo stages ;;
+	own-backups.md:store* | own-backups.md:rehearse* | own-backups.md:bring*) echo stages ;;
+	large-databases.md) echo snapshots ;;
+	*) echo tasks ;;
+	esac
+}
+
 # pages_of SITE prints the pages that run there.
 pages_of() {
-	local name site
+	local name
+	[[ " ${DOCS_CHECK_SITES:-$1} " == *" $1 "* ]] || return 0
 	for name in $pages; do
-		case $name in
-		*:all-servers-are-lost-too) site=disaster ;;
-		*:all-servers-are-lost-too@mariadb) site=disaster-mariadb ;;
-		production.md | restart.md | restore-table.md | backup-schedule.md | outage/*) site=production ;;
-		*[@-]mariadb) site=mariadb ;;
-		stages.md | backup* | own-backups.md:rehearse* | own-backups.md:bring* | disaster-recovery.md:*) site=stages ;;
-		large-databases.md) site=snapshots ;;
-		drills.md) continue ;;
-		*) site=tasks ;;
-		esac
-		[[ $site != "$1" || $site != @(disaster*|snapshots) ]] || echo production.md
-		[ $site != "$1" ] || echo "${name%@*}"
-		[[ $site != "$1" || $name != production.md* ]] || echo drills.md
+		[ "$(site_of "$name")" = "$1" ] || continue
+		# These sites need the production page without its drills.
+		[[ $1 != @(disaster*|snapshots) ]] || printf 'production.md:%s\n' set-up prepare-the-servers connect-clients back-up check
+		echo "${name%@*}"
 	done
 }
 
@@ -110,7 +124,7 @@ if [ "${1:-}" != inside ]; then
 	debian "$debian" btrfs-progs
 	rm -f bin/kingbus_*.deb
 	for version in "$old_version" "$new_version"; do
-		[[ $version == "$new_version" || -n $(pages_of tasks) ]] || continue
+		[[ $version == "$new_version" || $(pages_of production) == *upgrade.md* ]] || continue
 		out=$(make --no-print-directory deb DEB_VERSION=$version 2>&1) || fail "make deb: $out"
 	done
 	if wants container || wants kubernetes; then
@@ -340,11 +354,7 @@ tasks_world() {
 	on c1 chown -R mysql: /var/lib/mysql # its user may have another number
 	for name in db1 r1 r2 c1; do on "$name" systemctl start mysql & done
 	wait
-	for name in k1 k2 k3; do
-		mkdir "/mnt/$name/root/new"
-		cp "$package/kingbus_$old_version"_*.deb "/mnt/$name/root/"
-		cp "$package/kingbus_$new_version"_*.deb "/mnt/$name/root/new/"
-	done
+	for name in k1 k2 k3; do cp "$package/kingbus_$new_version"_*.deb "/mnt/$name/root/"; done
 	cdc_host
 	ln -sfn "$PWD" /mnt/c1/root/kingbus
 }
@@ -422,7 +432,7 @@ perform() {
 before_section() {
 	case $page in
 	docs/kubernetes.md) kubernetes_heading "$1" ;;
-	docs/drills.md) drills_heading "$1" ;;
+	docs/production.md) drills_heading "$1" ;;
 	esac
 }
 

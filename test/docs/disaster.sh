@@ -110,7 +110,7 @@ after_drill() {
 # before_disaster SECTION
 before_disaster() {
 	[ "$1" != all-servers-are-lost-too ] || { lose_machines; return; }
-	local source=db1 nodes=(k1 k2 k3) settings=''
+	local source=db1 nodes=(k3 k1 k2) settings=''
 	[ "$site" != mariadb ] || source=r1 nodes=(k3 db1 r1)
 	node=${nodes[0]}
 	case $1 in

@@ -1,4 +1,4 @@
-# For check.sh: each runbook begins with a healthy production set-up whose source is db1. Its steps in
+# For check.sh: each page after production.md begins with a healthy production set-up whose source is db1. Its steps in
 # test/docs/steps cause the outage, and add their commits to the ledger. Afterwards, both servers must match it.
 
 # await TEXT COMMAND…: repeats the command until it succeeds, or fails with the text and its last output.
@@ -15,7 +15,7 @@ protected() { await 'no failover is possible' on k3 kingbus check --goal failove
 
 make_source() {
 	protected
-	[ "$(ask "$1" 'SELECT @@read_only')" = 0 ] || on k3 kingbus source switch "$1" >>/mnt/log
+	[ "$(ask "$1" 'SELECT @@read_only')" = 0 ] || on k3 kingbus switchover "$1" >>/mnt/log
 	protected
 }
 

@@ -10,6 +10,11 @@ production_world() {
 	wait
 	for name in db1 r1 k3 r3; do cp "$package/kingbus_$new_version"_*.deb "/mnt/$name/root/"; done
 	for name in db1 r1 k3; do
+		if [[ $(pages_of "$site") == *upgrade.md* ]]; then
+			mkdir "/mnt/$name/root/new"
+			mv "/mnt/$name/root"/kingbus_*.deb "/mnt/$name/root/new/"
+			cp "$package/kingbus_$old_version"_*.deb "/mnt/$name/root/"
+		fi
 		mkdir -p "/mnt/$name/var/lib/kingbus"
 		mount -t tmpfs -o mode=755 "$name" "/mnt/$name/var/lib/kingbus"
 		sed -i "s/.* $name\$/127.0.1.1 $name/" "/mnt/$name/etc/hosts" # as Debian's installer does
@@ -38,8 +43,8 @@ before_production() {
 	ask db1 "CREATE DATABASE shop; CREATE TABLE shop.payments (n INT NOT NULL);
 		CREATE USER shop IDENTIFIED BY 'shop'; GRANT INSERT ON shop.* TO shop"
 	echo db1:3306 >/mnt/application.runs
-	# As the first lines of that page say.
-	sed -Ei "/systemctl|--start/s/ mysql/ ${server%-*}/g" /mnt/pages/docs/drills.md
+	# As the first lines of the drills say.
+	sed -Ei "/^## Test a failover/,\$ { /systemctl|--start/s/ mysql/ ${server%-*}/g }" /mnt/pages/docs/production.md
 	pay &
 	application=$!
 }
@@ -54,7 +59,7 @@ await_archive() {
 	done
 }
 
-# drills_heading HEADING runs before each section of drills.md.
+# drills_heading HEADING runs before each section of production.md.
 drills_heading() {
 	case $1 in
 	'## Test a restore')

@@ -22,7 +22,7 @@ stages_world() {
 		on "$name" sh -ec 'dpkg --install kingbus_*.deb
 			groupadd --gid 2500 kingbus-archive; usermod -aG kingbus-archive kingbus' >>/mnt/log
 	done
-	for name in k2 k3; do accept_ssh $name; done
+	for name in k1 k2 k3; do accept_ssh $name; done
 }
 
 before_stages() {

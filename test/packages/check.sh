@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs, runs, upgrades and removes a package of bin/kingbus on machines with a real systemd:
-# `make deb-check` and `make rpm-check`. docs/release.md says what that shows, and what it cannot show.
+# `make deb-check` and `make rpm-check`. docs/internals/release.md says what that shows, and what it cannot show.
 #
 #	test/packages/check.sh deb|rpm [DIR]    creates the Debian in DIR, and keeps it for the next time
 #

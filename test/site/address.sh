@@ -1,10 +1,10 @@
-# For check.sh: docs/virtual-ip.md as it is written, while an application repeats its statements after errors.
+# For check.sh: docs/primary-listen.md as it is written, while an application repeats its statements after errors.
 # The machines db1, r1 and k3 have nodes. VRRP stays on the bridge of the site.
 
 nodes=(db1 r1 k3) shared=10.77.0.50 ledger=/mnt/app/root/ledger
 
 # block LANGUAGE prints the block of the page that has this language, with the address of the site.
-block() { sed -n "/^ *\`\`\`$1\$/,/^ *\`\`\`\$/{ /\`\`\`/d; s/10\.0\.0\.50/$shared/; p }" "$repository/docs/virtual-ip.md"; }
+block() { sed -n "/^ *\`\`\`$1\$/,/^ *\`\`\`\$/{ /\`\`\`/d; s/10\.0\.0\.50/$shared/; p }" "$repository/docs/primary-listen.md"; }
 
 holders() {
 	local name

@@ -50,7 +50,7 @@ follow_production() {
 balance() {
 	install -m 644 /mnt/k3/etc/kingbus/keys/ca.pem /mnt/app/etc/haproxy/kingbus-ca.pem
 	sed -i '/^listen source/,$d' /mnt/app/etc/haproxy/haproxy.cfg
-	block find-source HAProxy | sed "s/k1/$1/g; s/k2/r1/g" >>/mnt/app/etc/haproxy/haproxy.cfg
+	block find-source HAProxy | sed "s/db1/$1/g" >>/mnt/app/etc/haproxy/haproxy.cfg
 	run app 'systemctl reload-or-restart haproxy'
 	write_to "$balancer"
 }

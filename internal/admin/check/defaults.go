@@ -63,7 +63,8 @@ func unverifiedLink(servers Servers) health.Finding {
 		ID: "unverified_link",
 		Text: "kingbus does not verify the MySQL servers, and needs no TLS there, as before the upgrade. So an " +
 			"impostor can get its password, and feed it other rows",
-		Next: "give each MySQL server a certificate that outlasts its restart: see docs/security.md. Then run `" +
+		Next: "give each MySQL server a certificate that outlasts its restart: " +
+			"see docs/security.md#the-source. Then run `" +
 			pin + "`. " + keep,
 	}
 	if !lacksKey(servers.Source) && !slices.ContainsFunc(servers.Replicas, lacksKey) {

@@ -59,7 +59,8 @@ func (f *findings) encryption(c Cluster) {
 	if len(plain) > 0 {
 		f.warn(health.Finding{
 			ID: "node_not_encrypted", Text: reason + ", but the rows are plain text on " + strings.Join(plain, ", "),
-			Next: "set data-key-file or data-key-command, and restart one node at a time: see docs/encryption.md",
+			Next: "set data-key-file or data-key-command, and restart one node at a time: " +
+				"see docs/security.md#encryption-at-rest",
 		})
 	}
 	if a := c.Archive; a != nil && a.Node != "" && a.Error == "" && !a.Encrypted {
@@ -105,7 +106,8 @@ func (f *findings) encryptedNode(e Encryption) {
 		f.warn(health.Finding{
 			ID:   "plain_data",
 			Text: fmt.Sprintf("node %s still has %d MiB from before its encryption", e.Node, (e.PlainBytes-1)>>20+1),
-			Next: "wait for the retention, or add a new node and remove this one: see docs/encryption.md",
+			Next: "wait for the retention, or add a new node and remove this one: " +
+				"see docs/security.md#encryption-at-rest",
 		})
 	}
 	if len(e.PasswordFiles) > 0 {
@@ -113,7 +115,7 @@ func (f *findings) encryptedNode(e Encryption) {
 			ID: "password_file", Mild: true,
 			Text: "node " + e.Node + " has passwords as plain text in " + strings.Join(e.PasswordFiles, ", "),
 			Next: "let the cluster store the passwords. Remove the settings that name these files, restart the " +
-				"node, and then remove the files: see docs/encryption.md",
+				"node, and then remove the files: see docs/security.md#encryption-at-rest",
 		})
 	}
 	if len(e.MissingFiles) > 0 {
@@ -122,7 +124,7 @@ func (f *findings) encryptedNode(e Encryption) {
 			Text: "it cannot start again while its settings name password files that are gone: " +
 				strings.Join(e.MissingFiles, ", "),
 			Next: "bring the files back. Or, if the cluster stores the passwords, remove these settings, and " +
-				"restart the node: see docs/encryption.md",
+				"restart the node: see docs/security.md#encryption-at-rest",
 		})
 	}
 }

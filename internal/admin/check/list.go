@@ -109,7 +109,7 @@ func (f *findings) nodes(c Cluster) {
 	}
 	if voters == 1 || voters == 2 {
 		f.warn(health.Finding{
-			ID: "few_nodes", Next: "add nodes until there are three: see docs/cluster.md",
+			ID: "few_nodes", Next: "add nodes until there are three: see docs/install.md#create-a-cluster",
 			Text: fmt.Sprintf("the cluster has %s: while a node is down, replicas get nothing new, no failover "+
 				"happens, and commits wait with semi-sync", []string{"a single node", "only two voters"}[voters-1]),
 		})
@@ -127,7 +127,7 @@ func CorruptLog(node string) health.Finding {
 		ID: "log_corrupt", About: health.AboutNode, Name: node, Brief: "corrupt log",
 		Text: "its log has corrupt entries, which it has not been able to fetch from another node yet",
 		Next: "check its disk, and start all other nodes. If this lasts, or if it is the only node, " +
-			"keep its data directory, and see docs/corruption.md",
+			"keep its data directory, and see docs/errant-transactions.md#corrupt-data",
 	}
 }
 
@@ -144,7 +144,7 @@ func (f *findings) wholeCluster(c Cluster) {
 		f.warn(health.Finding{
 			ID: "no_retention", Command: "kingbus config set retain-age=14d",
 			Text: "no retention is set, so the disks fill up. With semi-sync, all commits then wait",
-			Next: "retain-size limits the size: see docs/retention.md",
+			Next: "retain-size limits the size: see docs/archive.md#retention-on-the-nodes",
 		})
 	}
 	if w := c.Summary.Writes; w.Code == verdict.WritesBlocked {
@@ -327,7 +327,7 @@ func (f *findings) recovery(c Cluster) {
 			ID: "archive_incomplete", Goals: recovery, About: health.AboutArchive, Brief: "objects are missing",
 			Text:    fmt.Sprintf("it is incomplete: %s. Missing or corrupted objects: %d", lost.Last, lost.Objects),
 			Command: "kingbus archive verify",
-			Next:    "copy the objects back, or make a new backup: see docs/corruption.md",
+			Next:    "copy the objects back, or make a new backup: see docs/errant-transactions.md#corrupt-data",
 		})
 	}
 	if a.Upkeep {
@@ -402,7 +402,7 @@ func (f *findings) cdc(c Cluster) {
 		f.block(health.Finding{
 			ID: "no_reads", Goals: cdc, Text: "this node forwards no reads of tables, which most CDC tools need",
 			Next: "add reads-user and reads-password-file to the settings of each node, and restart one at a time. " +
-				"`kingbus server prepare SOURCE` then creates that account: see docs/cdc.md",
+				"`kingbus server prepare SOURCE` then creates that account: see docs/cdc.md#forward-reads",
 		})
 	case c.Reads.Error != "":
 		f.block(health.Finding{

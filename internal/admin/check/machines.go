@@ -76,7 +76,7 @@ func (f *findings) machines(c Cluster) {
 				ID: "majority_on_one_machine", Effects: effect,
 				Text: fmt.Sprintf("%d of %d voters run on one machine: %s. If it is lost, no failover happens, and "+
 					"commits wait with semi-sync", len(names), voters, someOf(names)),
-				Next: "give each voter its own machine: see docs/replace-node.md",
+				Next: "give each voter its own machine: see docs/add-machine.md#replace-only-a-node",
 			})
 		}
 	}

@@ -21,9 +21,10 @@ func (f *findings) loggedPasswords(e password.Exposure) {
 	const upgrade = "first upgrade kingbus on all machines, because an older one can log the new passwords, too"
 	switch {
 	case e.Early:
-		found.Next = upgrade + ". Finish the upgrade, and then rotate the passwords: see docs/passwords.md"
+		found.Next = upgrade + ". Finish the upgrade, and then rotate the passwords: " +
+			"see docs/security.md#rotate-the-mysql-passwords"
 	case e.ByHand:
-		found.Next = upgrade + ". Then change the passwords by hand: see docs/passwords.md"
+		found.Next = upgrade + ". Then change the passwords by hand: see docs/security.md#rotate-the-mysql-passwords"
 	case slices.Contains(e.Users, health.BackupUser):
 		found.Command = "kingbus server rotate-password --backup-password-file backup.pw"
 		found.Next = upgrade + ". Afterwards, give backup.pw to each machine that creates backups; " + prepareLogin

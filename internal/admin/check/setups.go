@@ -149,7 +149,7 @@ func (f *findings) setups(c Cluster) {
 		ID: "machine_unknown",
 		Text: "nothing is known about the handover, the option files and the timer of " + someOf(unknown) +
 			", because no node of this version shares a systemd with such a server",
-		Next: "if it has a machine of its own, check that yourself: see docs/server-install.md",
+		Next: "if it has a machine of its own, check that yourself: see docs/prepare.md#set-up-the-machines",
 	})
 	if len(known) == 0 { // containers and managed services need none of this
 		return

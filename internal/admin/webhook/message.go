@@ -11,7 +11,7 @@ import (
 	"kingbus/internal/raftlog/journal"
 )
 
-// Message is the body of a request. docs/notifications.md describes it, and testdata has an example.
+// Message is the body of a request. docs/monitoring.md#notifications describes it, and testdata has an example.
 type Message struct {
 	Version int    `json:"version"`
 	Text    string `json:"text"`

@@ -311,7 +311,8 @@ func (n *Notifier) Test(ctx context.Context) (accepted []string, err error) {
 		return nil, err
 	}
 	if len(accepted) == 0 {
-		return nil, errors.New("this node has neither notify-url nor heartbeat-url: see docs/notifications.md")
+		return nil, errors.New("this node has neither notify-url nor heartbeat-url: " +
+			"see docs/monitoring.md#notifications")
 	}
 	return accepted, nil
 }

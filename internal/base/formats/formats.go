@@ -181,7 +181,10 @@ func settings() []Record {
 		{Setting, "password/", 7, nil, "the present and the next password from a rotation, by user"},
 		{Setting, UnloggedPasswordsKey, UnloggedPasswords, nil, "the accounts whose password is in no binlog"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
-		{Setting, TokenPrefix, 8, nil, "a [named token](../tokens.md) with the SHA-256 of its secret, by name"},
+		{
+			Setting, TokenPrefix, 8, nil,
+			"a [named token](../security.md#named-tokens) with the SHA-256 of its secret, by name",
+		},
 		{Setting, SharedTokensKey, 8, nil, "which shared tokens are valid: `on`, `read-only` or `off`"},
 		{Setting, LoopbackKey, 9, nil, "`true` if `loopback-clients=auto` means `avoid`, as in a new cluster"},
 		{Setting, PermissionsKey, Permissions, nil, "the [open defaults](../security.md#after-an-upgrade) that stay"},
@@ -245,7 +248,7 @@ func incidentSettings() []Record {
 		{
 			Setting, "histories", Histories,
 			map[string]uint16{"skipped": Skipped},
-			"how each [history](../new-history.md) differs from the previous one",
+			"how each [history](../source.md#begin-a-new-history) differs from the previous one",
 		},
 	}
 }

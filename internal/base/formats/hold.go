@@ -18,7 +18,7 @@ func Waiting(format uint16) (out []string) {
 		since uint16
 		text  string
 	}{
-		{8, "all that docs/limits/upgrade.md lists for older nodes"},
+		{8, "all that docs/upgrade-steps.md#while-versions-are-mixed lists for older nodes"},
 		{Drain, "the wait of a switchover for the running statements of applications"},
 		{Stopping, "the handover before a planned stop of the source"},
 		{AwaitedSource, "the wait for a stopped source if applications cannot log in to its replica"},

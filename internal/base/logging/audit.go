@@ -13,7 +13,7 @@ import (
 // Result says how an action has ended.
 type Result string
 
-// The results. docs/audit.md explains them.
+// The results. docs/security.md#the-audit-log explains them.
 const (
 	OK          Result = "ok"
 	Denied      Result = "denied"

@@ -53,7 +53,7 @@ func (f *auditFile) Write(lines []byte) (int, error) {
 	if !f.failing {
 		f.failing = true
 		f.log.Error("cannot write the audit log to its file; its lines go to this log", "path", f.path, "error", err,
-			"next_step", "check the directory, its permissions and its free space: see docs/audit.md")
+			"next_step", "check the directory, its permissions and its free space: see docs/security.md#the-audit-log")
 	}
 	whole := bytes.LastIndexByte(lines[:n], '\n') + 1
 	f.torn = f.torn || whole < n

@@ -157,7 +157,7 @@ func (p *plan) refuseRestart(future *service.Options) {
 	case s.source && s.managed() && p.waits && !p.handsOver && !p.startsHandover && !p.inSecondStep(start):
 		p.refuse(
 			refusal + "it is the source, and has no handover: first run `kingbus source switch` with " +
-				"another server, or follow docs/restart.md",
+				"another server, or follow docs/restart.md#other-setups",
 		)
 	}
 }

@@ -96,11 +96,12 @@ func (p *plan) add(to *[]machine.File, f machine.File, shown string) {
 
 func (p *plan) refuseServer() {
 	if p.now.On("wsrep_on") {
-		p.refuse("the server is a member of Galera, whose roles kingbus does not change: see docs/mariadb.md")
+		p.refuse("the server is a member of Galera, whose roles kingbus does not change: " +
+			"see docs/source.md#follow-a-galera-cluster")
 	}
 	if p.now.Suffix != "" {
 		p.refuse("the server shares its option files with others (--defaults-group-suffix), so the files of kingbus " +
-			"would change them all: see docs/limits/install.md")
+			"would change them all: see docs/prepare.md#limits")
 	}
 	if p.BeforeCopy && p.standing.source {
 		p.refuse("the server is the source, so no copy may replace it: leave out --before-copy")
@@ -346,7 +347,7 @@ func (p *plan) planHandover() {
 	case p.has(p.handoverPath()):
 	case p.Node == nil:
 		p.warn("this machine has no node, so the server gets no handover: repeat the command after `kingbus join`, " +
-			"or see docs/restart.md, and give --no-handover")
+			"or see docs/restart.md#other-setups, and give --no-handover")
 		return
 	case !p.has(p.packaged()):
 		p.refuse("%s is missing: install the package of kingbus, or give --no-handover", p.packaged())

@@ -12,7 +12,7 @@ import (
 // A failover waits until the new source has applied its backlog. Parallel workers share their syncs, so they help
 // even with few cores. A plan replaces only defaults, and only where commits keep their order.
 
-// workers is the number of workers. docs/limits/failover.md has the measurements.
+// workers is the number of workers.
 const workers = "16"
 
 const (

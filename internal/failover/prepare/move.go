@@ -163,7 +163,7 @@ func (p *Plan) hasCandidate() bool {
 }
 
 const toolkitWarning = "pt-table-checksum and pt-online-schema-change will find the replicas only with " +
-	"--recursion-method dsn: see docs/percona-toolkit.md"
+	"--recursion-method dsn: see docs/compare.md#percona-toolkit"
 
 // warnOfReplica names what is special about a replica.
 func (p *Plan) warnOfReplica(s *server) {

@@ -138,4 +138,4 @@ func (p *Plan) killMarked(ctx context.Context, s *server, mark string) error {
 	return nil
 }
 
-const seeInstalling = `See docs/limits/failover.md, "Installing a plugin"`
+const seeInstalling = `See docs/change-option.md#installing-a-plugin`

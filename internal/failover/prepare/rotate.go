@@ -144,7 +144,8 @@ func (p *Plan) replicatesAccounts() bool { return p.source().Service() != "" || 
 
 func (p *Plan) checkRotatable(s *server) error {
 	if !hasDualPasswords(s.State) {
-		return fmt.Errorf("%s has the version %s, whose accounts have only one password: see docs/passwords.md",
+		return fmt.Errorf("%s has the version %s, whose accounts have only one password: "+
+			"see docs/security.md#rotate-the-mysql-passwords",
 			s.Name, s.Version)
 	}
 	privileges := "SELECT, CREATE USER, PROCESS"
@@ -235,7 +236,8 @@ const chooseAdvice = "Choose one with --account and --new-password-file"
 
 func (r *rotation) thirdPassword() error {
 	return Final(fmt.Errorf("%s has two passwords already, and a third one would replace the older. Store the "+
-		"newer one with `kingbus server change`, and remove the older: see docs/passwords.md", r.login.User))
+		"newer one with `kingbus server change`, and remove the older: "+
+		"see docs/security.md#rotate-the-mysql-passwords", r.login.User))
 }
 
 func (r *rotation) stage(name string) password.RotationStage {

@@ -186,7 +186,7 @@ func (j *Rejoiner) AttachServer(
 				"A crash with init_rpl_role = SLAVE, a power loss with relaxed syncs, or an old dump can cause that. "+
 				"As a replica, it would skip the transactions, because they have its server_id. "+
 				"Run RESET MASTER on it, copy the data of another server to it, and then run "+
-				"`kingbus server rejoin %s` again. docs/limits/mariadb.md has the script",
+				"`kingbus server rejoin %s` again. docs/mariadb.md#rebuild-from-a-dump has the script",
 				lost.Line(), input.Shell(server.Name))
 		}
 		if err := checkDomains(ctx, binlog, mysqlctl.ResumeAt(st, mysqlctl.Replication{Stored: stored})); err != nil {

@@ -51,6 +51,6 @@ func checkDomains(ctx context.Context, binlog fleet.Stream, at gtid.Position) er
 	return fmt.Errorf("its position %s lacks an older domain, so it could apply the transactions up to %s twice. "+
 		"If its data has them, as after a dump of a rebuilt server, run SET SESSION TRANSACTION READ WRITE; "+
 		"STOP SLAVE; SET GLOBAL gtid_slave_pos = '%s' there, and rejoin it. "+
-		"Otherwise, copy the data again with the script in docs/limits/mariadb.md",
+		"Otherwise, copy the data again with the script in docs/mariadb.md#rebuild-from-a-dump",
 		at, gtid.FromBinlogState(lacks).Position(), whole)
 }

@@ -21,7 +21,7 @@ func (j *Rejoiner) checkRelayLog(name string, st instance.State) error {
 	if err := j.fleet.CanRefetch(st); err != nil {
 		return fmt.Errorf("it cannot read its relay log, and a rejoin would discard that log, but %w. Save the files, "+
 			"and apply what mysqlbinlog can read of them, or copy the data to it again: "+
-			"see docs/errant-transactions.md. "+
+			"see docs/errant-transactions.md#rebuild-the-server. "+
 			"To discard the log anyway, note its delay, run STOP REPLICA; RESET REPLICA ALL on it, and rejoin it", err)
 	}
 	return nil

@@ -31,7 +31,7 @@ func allRows() []Row { return slices.Concat(clusterRows, roleRows, serverRows, e
 
 // TestRows: each code has one row with a sentence, and the manual names the faults that keep the heartbeat.
 func TestRows(t *testing.T) {
-	seen, page := map[string]bool{}, read(t, "docs/notifications.md")
+	seen, page := map[string]bool{}, read(t, "docs/monitoring.md")
 	for _, r := range allRows() {
 		if seen[r.Code] || len(strings.Fields(r.Text)) < 3 || r.Level == Info && r.StopsHeartbeat {
 			t.Errorf("the row %+v is repeated or invalid", r)
@@ -39,7 +39,7 @@ func TestRows(t *testing.T) {
 		seen[r.Code] = true
 		_, event := OfEvent(r.Code)
 		if !event && r.Level != Info && !r.StopsHeartbeat && !strings.Contains(page, "| `"+r.Code+"` |") {
-			t.Errorf("notifications.md does not say that %s keeps the heartbeat", r.Code)
+			t.Errorf("monitoring.md does not say that %s keeps the heartbeat", r.Code)
 		}
 	}
 	for _, code := range matches(`(?m)^### (.+)`, read(t, "docs/findings.md")) {

@@ -8,7 +8,7 @@ import (
 )
 
 // Exception is a case in which a failover loses confirmed commits although semi-sync is strict.
-// docs/limits/failover.md explains each one.
+// docs/guarantees.md#exceptions explains each one.
 type Exception struct {
 	ID ExceptionID `json:"id"`
 	// Text begins with "except".

@@ -184,10 +184,10 @@ func TestExceptionsDocumented(t *testing.T) {
 	if len(ids) == 0 {
 		t.Error("no ID was found")
 	}
-	page := read("../../../docs/limits/failover.md")
+	page := read("../../../docs/guarantees.md")
 	for _, id := range ids {
 		if !strings.Contains(page, "| `"+id[1]+"` |") {
-			t.Errorf("docs/limits/failover.md lacks the exception %s", id[1])
+			t.Errorf("docs/guarantees.md lacks the exception %s", id[1])
 		}
 	}
 }

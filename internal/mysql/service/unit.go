@@ -63,7 +63,7 @@ func Find(ctx context.Context, unit string) (*Server, error) {
 			"unit with --unit", strings.Join(names, ", "))
 	case found[0].Binary == "":
 		return nil, fmt.Errorf("ExecStart of the unit %s names neither mysqld nor mariadbd, so the server's options "+
-			"are unknown: choose another unit with --unit, or follow docs/limits/install.md", found[0].Unit)
+			"are unknown: choose another unit with --unit, or follow docs/prepare.md#limits", found[0].Unit)
 	}
 	return New(ctx, found[0])
 }

@@ -22,7 +22,7 @@ const (
 )
 
 const restoreAdvice = "restore the newest copy of that file. If other nodes have the data, you can replace this " +
-	"node instead: see docs/replace-node.md"
+	"node instead: see docs/add-machine.md#replace-only-a-node"
 
 // ErrLost is the error for an encrypted directory that has no Ring.
 var ErrLost = fmt.Errorf("%w, and the file %s is missing: %s", ErrKey, File, restoreAdvice)

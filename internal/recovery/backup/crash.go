@@ -57,5 +57,5 @@ func (a *Archive) explainCrash(
 	return &restore.Refusal{Err: fmt.Errorf("%w\n"+what, crash, next), Next: fmt.Sprintf("a backup from after that "+
 		"transaction avoids it. Otherwise, get past it in two steps: run `kingbus restore into DIR --before-gtid %s`, "+
 		"start a server on DIR, and run `kingbus restore replay HOST --user USER --backup-gtids server --to MOMENT`. "+
-		"If that server crashes too, see docs/limits/restore.md#crashes", next)}
+		"If that server crashes too, see docs/restore.md#crashes", next)}
 }

@@ -325,7 +325,8 @@ func (c *creation) examine(ctx context.Context, conn mysqlctl.Conn) (set gtid.Se
 		return set, err
 	}
 	if len(st.Storage.Encrypted) > 0 && scratch.Keyring(c.server.DataDir) == "" {
-		return set, fmt.Errorf("it has encrypted data (%s), and no keys: see docs/backup-encrypted.md",
+		return set, fmt.Errorf("it has encrypted data (%s), and no keys: "+
+			"see docs/security.md#backups-of-encrypted-tablespaces",
 			firstNames(st.Storage.Encrypted))
 	}
 	if err := judgeUndo(ctx, conn, st.Variables["datadir"]); err != nil {

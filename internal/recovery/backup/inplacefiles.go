@@ -48,7 +48,7 @@ func refuseMachines(ctx context.Context, dir string, into *Into, p scratch.Progr
 
 func errEncryptedClone(what string) error {
 	return fmt.Errorf("the clone has encrypted data (%s), whose keys a restore in place cannot get. Restore a "+
-		"backup instead: see docs/backup-encrypted.md", what)
+		"backup instead: see docs/security.md#backups-of-encrypted-tablespaces", what)
 }
 
 // inspectClone refuses files that cannot be changed or moved, and encrypted ones.

@@ -98,7 +98,7 @@ func (c *creation) upload(ctx context.Context, k kept) (backups.Manifest, error)
 	}
 	if vanishes(c.work.Path) {
 		c.Warn("systemd removes the finished copy with the service's PrivateTmp. To keep such a copy for another " +
-			"upload, give the service a --work-dir: see docs/backup-schedule.md")
+			"upload, give the service a --work-dir: see docs/backup.md#if-a-backup-fails")
 		return m, err
 	}
 	c.work.Leave()

@@ -126,7 +126,8 @@ func (f futureServer) keysAdvice(keyring string) string {
 		scratch.MariaKeyring:     keyFileVariable,
 	}[keyring]
 	return fmt.Sprintf("the data are encrypted, and %s has their keys. Before you start the server, move that file "+
-		"to a safe place, and name it as %s: see docs/backup-encrypted.md", filepath.Join(f.Dir, keyring), how)
+		"to a safe place, and name it as %s: "+
+		"see docs/security.md#backups-of-encrypted-tablespaces", filepath.Join(f.Dir, keyring), how)
 }
 
 // checkStart refuses --start if the server would lack the keys of a keyring, which may be "". A MariaDB may have

@@ -8,7 +8,7 @@ import (
 	"kingbus/internal/storage/scan"
 )
 
-// Kinds has the kinds of doubts. They are the codes for --despite, and docs/limits/restore.md explains them.
+// Kinds has the kinds of doubts. They are the codes for --despite, and docs/findings.md#doubts explains them.
 var Kinds = []string{
 	"statement", "replace", "memory", "remote", "corrupt", "zone", "fulltext", "import", "backup", "upgrade", "time",
 	"archive", "skip", "orphans", "dependency", "kept", "definition", "json",

@@ -142,7 +142,7 @@ func (r *Restorer) Locate(ctx context.Context, to Moment) (g Goal, err error) {
 	g.plan.doubtEnd(r.Ending)
 	nothing := r.copyWith(gtid.Set{}, Options{Skip: g.skip})
 	if nothing.maria && !g.skip.IsEmpty() {
-		return g, refuse("restore with --before-gtid, and continue on that server: see docs/limits/mariadb.md",
+		return g, refuse("restore with --before-gtid, and continue on that server: see docs/own-backups.md#mariadb",
 			"--skip-gtid needs MySQL's GTIDs")
 	}
 	return g, g.r.checkSkip(ctx, nothing, g.place)

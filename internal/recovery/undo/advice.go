@@ -44,7 +44,7 @@ func useBackups(archived, own string) string {
 		return text
 	}
 	return "run `" + archived + "` if the archive has a backup, and take the lost rows from that copy: see " +
-		"docs/restore-table.md. If it has none, " + text
+		"docs/restore.md#restore-a-table. If it has none, " + text
 }
 
 // SearchAtNode is the command that searches the binlog of a node.

@@ -126,7 +126,7 @@ func register(serverID uint32) string {
 	return string(append(p, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)) // three strings, port, rank, source id
 }
 
-// TestSessions sends the statements of replicas and tools of many versions: see docs/protocol.md.
+// TestSessions sends the statements of replicas and tools of many versions: see docs/internals/protocol.md.
 func TestSessions(t *testing.T) { //nolint:funlen // most of it is a table
 	now := time.Unix(1700000123, 0)
 	r, _ := madeRig(t, 1, 2, 100, func(c *Config) { c.Now = func() time.Time { return now } })

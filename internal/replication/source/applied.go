@@ -37,8 +37,8 @@ func (s *session) keepApplied(ctx context.Context, f *facts, here standing, p pl
 // forgetApplied is the next step after a reset. It would not be enough to ignore the variable here, because
 // backups and rejoins read it, too. gtid_strict_mode refuses an empty value once the server has written.
 const forgetApplied = "run `SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos` on it, and run the command again " +
-	"(if it still replicates from another server, first read docs/new-history.md, because that statement " +
-	"erases its replication position)"
+	"(if it still replicates from another server, first read docs/source.md#mariadb-restored-or-reset, " +
+	"because that statement erases its replication position)"
 
 // Applied is what a comparison has found out about the gtid_slave_pos of a MariaDB.
 type Applied struct {

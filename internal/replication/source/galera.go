@@ -169,7 +169,7 @@ func checkGalera(f *facts, s standing) error {
 // GaleraBehind is the next step for a Galera node that lacks transactions of the stream. It cannot
 // replicate them from kingbus, because they have its server_id.
 const GaleraBehind = "wait until it has applied them. If Galera did not replicate them, follow the previous node " +
-	"again, or see \"Local transactions\" in docs/galera.md"
+	"again, or see docs/source.md#local-transactions"
 
 // checkCluster refuses a node of another Galera cluster that has the server_id of the source. Both
 // clusters may have used the same GTIDs for different transactions.

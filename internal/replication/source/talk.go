@@ -134,7 +134,8 @@ func loginProblem(cfg *Config, err error) error {
 				"to pinned"}
 	case errors.Is(err, wire.ErrTLSRequired):
 		return &Problem{Kind: KindLogin, Reason: "TLS is required, and the source does not offer it", Err: err,
-			Action: "give the source a certificate: see docs/security.md. Or, to let the password and the rows " +
+			Action: "give the source a certificate: see docs/security.md#the-source. " +
+				"Or, to let the password and the rows " +
 				"cross the network unprotected, run `kingbus config set source-tls=preferred`"}
 	case errors.Is(err, wire.ErrAuthUnsupported):
 		return &Problem{

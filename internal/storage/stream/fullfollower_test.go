@@ -78,7 +78,7 @@ func (f *fullFollower) purge() {
 }
 
 // TestPurgeFreesFullFollower: the disk of a follower is full of binlog, and the other nodes go on. An
-// operator purges old files to free space, as docs/retention.md says. The follower must free it, too,
+// operator purges old files to free space, as docs/archive.md says. The follower must free it, too,
 // and continue.
 func TestPurgeFreesFullFollower(t *testing.T) { bubble.Test(t, testPurgeFreesFullFollower) }
 

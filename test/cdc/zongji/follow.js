@@ -20,7 +20,7 @@ zongji.on("error", (error) => {
 zongji.on("binlog", (event) => {
   const name = event.getEventName();
   if (name === "rotate") {
-    zongji.tableMap = {}; // as in docs/cdc/libraries.md
+    zongji.tableMap = {}; // as in docs/cdc.md#libraries
     return;
   }
   if (name === "tablemap") {

@@ -208,7 +208,7 @@ func (s *lacking) restartAndRebuild() {
 	s.finding(health.RemovedFilter, false)
 }
 
-// restoreReplica follows docs/limits/failover.md for a source that is lost for good.
+// restoreReplica follows docs/failover.md#limits for a source that is lost for good.
 func (s *lacking) restoreReplica() {
 	advice := rig.AdviceOf(s.T, s.finding(health.RemovedFilter, true))
 	s.ask("config", "set", "failover=off")

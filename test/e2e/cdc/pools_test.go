@@ -132,7 +132,7 @@ func startPools(t *testing.T, c *rig.Cluster) *pools {
 	if err != nil {
 		need.Lacks(t, err)
 	}
-	product.Track(t, "docs/find-source.md", "docs/read-replicas.md")
+	product.Track(t, "docs/find-source.md", "docs/primary-listen.md")
 	p := &pools{t: t, cluster: c, names: []string{"go"}, haproxy: binary, address: freeAddress(t)}
 	ca := p.create("ca.pem")
 	p.recipe.CA = ca.Name()

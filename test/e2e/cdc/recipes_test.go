@@ -110,7 +110,7 @@ func (p *pools) localFaults(source *mysqltest.Instance) {
 	}
 }
 
-const readersPage = "docs/read-replicas.md"
+const readersPage = "docs/primary-listen.md"
 
 // readers is a second HAProxy, with the recipes for writes and for reads.
 type readers struct {

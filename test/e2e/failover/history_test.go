@@ -13,7 +13,7 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// TestNewHistory tests docs/new-history.md with real replicas. A standby that lacks the last
+// TestNewHistory tests docs/source.md#begin-a-new-history with real replicas. A standby that lacks the last
 // transaction takes over. One replica has that transaction, and one is behind the standby.
 func TestNewHistory(t *testing.T) {
 	rig.Declare(t)

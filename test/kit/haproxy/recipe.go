@@ -30,10 +30,10 @@ func (r Recipe) Writes(listen string) (string, error) {
 	return r.fill("docs/find-source.md", "127.0.0.1:3306", listen)
 }
 
-// Reads returns the configuration of docs/read-replicas.md for two servers. It listens at an address, and falls back to
-// the address of Writes.
+// Reads returns the configuration of docs/primary-listen.md for two servers. It listens at an address, and falls back
+// to the address of Writes.
 func (r Recipe) Reads(listen string, servers [2]string, writes string) (string, error) {
-	return r.fill("docs/read-replicas.md",
+	return r.fill("docs/primary-listen.md",
 		"127.0.0.1:3308", listen, "127.0.0.1:3306", writes, "db1:3306", servers[0], "r1:3306", servers[1])
 }
 
@@ -43,6 +43,9 @@ func (r Recipe) fill(page string, pairs ...string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	// The page for writes has the machines of the production page. Tests know the nodes by their numbers.
+	config = strings.NewReplacer("server db1 db1:6446", "server k1 k1:6446", "server r1 r1:6446", "server k2 k2:6446").
+		Replace(config)
 	const ca = "/etc/haproxy/kingbus-ca.pem"
 	if r.CA == "" {
 		pairs = append(pairs, " check-ssl verify required ca-file "+ca, "")

@@ -377,7 +377,8 @@ func (s *schedule) planSettings(cfg config.Archive) error {
 		shown += machine.Assignment(w.name, w.value) + "\n"
 	}
 	if old == nil {
-		added = "# Settings of kingbus-backup.service. You may edit them: see docs/backup-schedule.md.\n" + added
+		added = "# Settings of kingbus-backup.service. You may edit them: " +
+			"see docs/backup.md#change-the-timer.\n" + added
 		text = "#TEST_OPTIONS=\"\"\n"
 	}
 	s.planFile(machine.File{Path: scheduleSettings, Text: added + text, Mode: 0o600}, old, differs, shown)

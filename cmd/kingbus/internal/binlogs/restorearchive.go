@@ -49,7 +49,7 @@ func restoreArchiveFlags(cmd *cobra.Command) *archiveRestore {
 		"this command; by default a free port at the address from which this machine reaches the server")
 	flags.StringVar(&a.unlogged, UnloggedFlag, "", "the GTID `set` that the source got from a backup or CLONE, "+
 		"and that is in no binlog. Needed only if the archive does not record it, as with kingbus 0.3.0: see "+
-		"docs/limits/upgrade.md")
+		"docs/upgrade-steps.md#data-from-older-versions")
 	flags.StringVar(&a.end, "archive-end", "", "read the archive only up to the end of this binlog `file`, if later "+
 		"objects are missing or corrupted")
 	flags.BoolVar(&a.accept, AcceptEndFlag, false, "with --to latest: have no doubt if the archive ends long ago, "+

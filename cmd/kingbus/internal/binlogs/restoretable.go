@@ -185,7 +185,7 @@ func (t *tableRestore) onManaged(ctx context.Context, f func(mysqlctl.Conn) erro
 		err = errors.Join(err, mysqlctl.Patiently(&t.dialer).On(ctx, s, f))
 	}
 	if err != nil {
-		return fmt.Errorf("%w (see docs/restore-table.md#old-tables)", err)
+		return fmt.Errorf("%w (see docs/restore.md#old-tables)", err)
 	}
 	return nil
 }

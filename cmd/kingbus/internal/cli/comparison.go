@@ -65,7 +65,8 @@ func VerifyError(v cluster.Verified) error {
 	switch {
 	case different > 0 && len(v.Nodes) == 0:
 		return WithCode(ExitDamage, fmt.Errorf("differences: %d. No other node was compared, so this node may have "+
-			"the last copy of the binlog. Keep its data directory, and see docs/corruption.md", different))
+			"the last copy of the binlog. Keep its data directory, "+
+			"and see docs/errant-transactions.md#corrupt-data", different))
 	case different > 0:
 		return WithCode(ExitDamage, fmt.Errorf("differences: %d. Run the command again first, because nodes repair "+
 			"corrupted entries by themselves. If differences remain, run it on another node, too (--admin-listen), to "+

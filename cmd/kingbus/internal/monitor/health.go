@@ -25,9 +25,10 @@ With --ready, the node must also be ready to serve replicas. A restart does not 
 node that is not ready: it waits for the other nodes, for example.
 
 With --hold-address, the exit code says whether this machine may hold a virtual IP address
-for applications, as in the keepalived recipe of docs/virtual-ip.md. Moving the address cuts
-all connections. So a node that is not ready keeps it while it finishes statements before a
-stop, in an emergency, and for the first 10 s without a leader. It must answer within 10 s.`,
+for applications, as in the keepalived recipe of docs/primary-listen.md#one-address-with-keepalived.
+Moving the address cuts all connections. So a node that is not ready keeps it while it finishes
+statements before a stop, in an emergency, and for the first 10 s without a leader. It must
+answer within 10 s.`,
 		Example: "  kingbus health\n  kingbus health --ready\n  kingbus health --hold-address",
 		Args:    cobra.NoArgs,
 	}

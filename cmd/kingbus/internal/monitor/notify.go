@@ -20,7 +20,7 @@ func notifyTestCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "test", Short: "Send a test to the webhook, and one heartbeat", Args: cobra.NoArgs,
 		Long: `Let the node send a test message to its notify-url, and call its heartbeat-url once.
-Any node can become the sender, so run this on each one. See docs/notifications.md.`,
+Any node can become the sender, so run this on each one. See docs/monitoring.md#notifications.`,
 		Example: "  kingbus notify test",
 	}
 	out := cli.JSONFlag(cmd, p)

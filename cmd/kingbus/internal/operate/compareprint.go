@@ -49,7 +49,7 @@ func comparedText(c Compared, values bool) string {
 	}
 	add("%s", c.summary())
 	if c.Verdict == compare.Unverified && c.Stopped == "" {
-		add("docs/limits/compare.md says what to do about an unverified table.")
+		add("docs/compare.md#a-table-is-unverified says what to do about an unverified table.")
 	}
 	if c.Verdict == compare.Different {
 		add("Nothing was repaired. Either server can be the wrong one, so look at these rows on both first.")

@@ -22,7 +22,7 @@ func serverHandoverCommand(p cli.Process) *cobra.Command {
 		Use:   "handover [NAME]",
 		Short: "Prepare the stop of a server; the source switches over first",
 		Long: `Prepare the stop of a managed server: the one on this machine, or the one that you name.
-The systemd drop-in of docs/restart.md runs this command before each stop.
+The systemd drop-in of docs/restart.md#hand-over-at-each-stop runs this command before each stop.
 
 The source switches over to the best replica, if failover is auto and not paused. If that
 is refused or cancelled, for example because of a long write or a migration, kingbus repeats it

@@ -30,7 +30,7 @@ from it. A switchover or a failover makes another managed server the source.
 
 A change applies to all nodes and overrides their own settings. It is stored in the log
 of the cluster, with the password. Only a node with a data key encrypts that log: see
-docs/encryption.md.
+docs/security.md#encryption-at-rest.
 
 The statements CHANGE REPLICATION SOURCE TO, START REPLICA, STOP REPLICA and RESET
 REPLICA ALL do the same as change, start, stop and reset. They need the privilege SUPER.`,

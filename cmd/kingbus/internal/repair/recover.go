@@ -426,7 +426,7 @@ func (r *recoverer) next(w io.Writer) error {
 		steps = append(steps,
 			fmt.Sprintf("Remove the data directories of the other nodes: %s.", strings.Join(others, ", ")),
 			"Start each of them with --join instead of --initial-cluster, and add it with `kingbus node add NAME "+
-				"HOST:PORT`. For new machines, see docs/replace-node.md.")
+				"HOST:PORT`. For new machines, see docs/add-machine.md#replace-only-a-node.")
 	}
 	text := fmt.Sprintf("\nDone: the directory belongs to cluster %d now.\n\n", r.plan.NewClusterID)
 	for i, step := range steps {

@@ -148,7 +148,7 @@ func (m *newMachine) plan(from config.Archive, found disaster.Archived) (*NewMac
 	old := enroll.Recover(found.Nodes)
 	if old.Encrypted && !m.cfg.DataKey.Given() {
 		return nil, cli.UsageError("the lost nodes encrypted their data, so give --data-key-file or " +
-			"--data-key-command. The key may be new: see docs/encryption.md")
+			"--data-key-command. The key may be new: see docs/security.md#encryption-at-rest")
 	}
 	delete(old.Settings, "archive") // the operator may recover from a copy
 	report := &NewMachine{

@@ -33,7 +33,7 @@ func archiveFlags(cmd *cobra.Command) func(fromArchive bool) (archiveOptions, er
 	unlogged := cmd.Flags().String(binlogs.UnloggedFlag, "",
 		"the GTID `set` that the source got from a backup or CLONE, "+
 			"and that is in no binlog. Needed only if the archive does not record it, as with kingbus 0.3.0: see "+
-			"docs/limits/upgrade.md")
+			"docs/upgrade-steps.md#data-from-older-versions")
 	source := cmd.Flags().String(newSourceFlag, "", "the MySQL servers are lost too: `HOST:PORT` of the server "+
 		"that replaces the source")
 	return func(fromArchive bool) (o archiveOptions, err error) {

@@ -47,8 +47,8 @@ func (in *initializer) checkSource(ctx context.Context, cfg *config.Config) erro
 	defer d.Close()
 	conn, err := d.Dial(ctx, wire.ClientConfig{Address: src.Addr(), User: src.User, Password: []byte(password)})
 	if errors.Is(err, wire.ErrTLSRequired) {
-		err = fmt.Errorf("%w. Give the source a certificate: see docs/security.md. Or, to let the password and the "+
-			"rows cross the network unprotected, add --source-tls=preferred", err)
+		err = fmt.Errorf("%w. Give the source a certificate: see docs/security.md#the-source. "+
+			"Or, to let the password and the rows cross the network unprotected, add --source-tls=preferred", err)
 	}
 	if err != nil {
 		return fmt.Errorf("log in to the source with --source-tls=%s: %w", cfg.Source.TLS, err)

@@ -14,5 +14,5 @@
     that: (kb_version.stdout | from_json).data_format >= 9
     fail_msg: >-
       This playbook needs kingbus 0.7.0 or later on each machine. First run kingbus.cluster.patch with the new package.
-      If a machine is lost, follow docs/replace-node.md instead.
+      If a machine is lost, follow docs/add-machine.md#replace-only-a-node instead.
     quiet: true
