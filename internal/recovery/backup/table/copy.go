@@ -26,7 +26,7 @@ func (c *checksum) add(h hash.Hash, columns []column, row [][]byte) {
 	var buf [sha256.Size]byte
 	sum := func(generated bool) uint64 {
 		for i, value := range row {
-			if columns[i].generated == generated && value != nil {
+			if columns[i].generated == generated && !columns[i].mayDiffer && value != nil {
 				h.Write(binary.BigEndian.AppendUint64(buf[:0], uint64(i)<<32|uint64(len(value))))
 				h.Write(value)
 			}
@@ -56,19 +56,26 @@ func (t *Table) scan(s *session, n lexer.TableName, f func(row [][]byte) error) 
 	for _, c := range t.columns {
 		list = append(list, c.read)
 	}
-	s.exec("SET SESSION character_set_results = NULL") // text stays in the character set of its column
+	h := sha256.New()
+	s.each("SELECT "+strings.Join(list, ", ")+" FROM "+t.versions(n)+" t", len(list), func(row [][]byte) error {
+		sum.add(h, t.columns, row)
+		return f(row)
+	})
+	return sum
+}
+
+// each passes each row of a query to f. Text stays in the character set of its column.
+func (s *session) each(sql string, columns int, f func(row [][]byte) error) {
+	s.exec("SET SESSION character_set_results = NULL, group_concat_max_len = 1073741824")
 	if s.err == nil {
-		h := sha256.New()
-		s.err = s.c.Each(s.ctx, "SELECT "+strings.Join(list, ", ")+" FROM "+t.versions(n), func(row [][]byte) error {
-			if len(row) != len(list) {
-				return fmt.Errorf("the server answers with %d columns, not %d", len(row), len(list))
+		s.err = s.c.Each(s.ctx, sql, func(row [][]byte) error {
+			if len(row) != columns {
+				return fmt.Errorf("the server answers with %d columns, not %d", len(row), columns)
 			}
-			sum.add(h, t.columns, row)
 			return f(row)
 		})
 	}
-	s.exec("SET SESSION character_set_results = utf8mb4")
-	return sum
+	s.exec("SET SESSION character_set_results = utf8mb4, group_concat_max_len = DEFAULT")
 }
 
 // appendRow appends the values of a row for INSERT.
@@ -80,6 +87,8 @@ func (t *Table) appendRow(sql []byte, row [][]byte) []byte {
 			continue
 		case row[i] == nil:
 			sql = append(append(sql, separator), "NULL"...)
+		case c.document:
+			sql, _ = appendJSON(append(sql, separator), row[i], row[i-1]) // see checkJSON
 		default:
 			sql = c.write(append(sql, separator), row[i])
 		}
@@ -156,11 +165,7 @@ func (p *Plan) copyRows(t *Table, old, now *session, progress Progress) error {
 		}
 		return t.compare(now, want, progress)
 	})
-	if now.err != nil {
-		return now.err
-	}
-	p.checkJSON(t, old)
-	return old.err
+	return now.err
 }
 
 // rebuild computes the generated columns and the indexes of the temporary table again, in a zone.
@@ -189,21 +194,4 @@ func (t *Table) compare(now *session, want checksum, progress Progress) bool {
 			"restores a server with the exact rows", got.rows, want.rows)
 	}
 	return got == want
-}
-
-// checkJSON warns of the types that the text of a document does not show.
-func (p *Plan) checkJSON(t *Table, old *session) {
-	for _, c := range t.definition.Columns {
-		if c.DataType != "json" || c.Generated {
-			continue
-		}
-		// JSON_SEARCH finds only strings, so it finds more in the document that was parsed from the text.
-		sql := fmt.Sprintf("SELECT 1 FROM %s WHERE NOT JSON_LENGTH(JSON_SEARCH(%[2]s, 'all', '%%')) <=> "+
-			"JSON_LENGTH(JSON_SEARCH(CAST(%[2]s AS CHAR), 'all', '%%')) LIMIT 1",
-			t.from.Quoted(), lexer.QuoteName(c.Name))
-		if old.row(sql) != nil {
-			p.doubt("json", "dates, times or binary values in the JSON column %s of %s are now strings with the "+
-				"same text", c.Name, t.to)
-		}
-	}
 }

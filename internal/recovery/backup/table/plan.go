@@ -256,6 +256,7 @@ func (p *Plan) addTable(old, now *session, from, to lexer.TableName, shown map[s
 		t.columns = columnsOf(old, t.definition, p.timestampWriter(now))
 		count := old.row("SELECT COUNT(*) AS n FROM " + t.versions(from))["n"]
 		t.Rows, _ = strconv.ParseUint(count, 10, 64) // it is empty after an error
+		p.checkJSON(t, old)
 	} else {
 		p.warn("%s stays empty, because a backup has no rows of the engine %s", to, engine)
 	}

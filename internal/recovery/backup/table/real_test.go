@@ -142,7 +142,7 @@ func TestRealServers(t *testing.T) {
 				"types": allTypes, "table": droppedTable, "database": droppedDatabase, "failures": failures,
 				"keys": foreignKeys, "definitions": exactDefinitions, "zones": zones, "related": relatedObjects,
 				"kept": keptTables, "logged": loggedZone, "old": oldTables, "stopwords": stopwords,
-				"sequences": sequences,
+				"sequences": sequences, "json": documents,
 			} {
 				t.Run(name, func(t *testing.T) {
 					p.T = t
@@ -180,12 +180,8 @@ func allTypes(p pair) {
 		CREATE TABLE zone (at TIMESTAMP NULL); INSERT INTO zone VALUES ('2026-01-01 23:00:00')`)
 	var warnings []string
 	if !p.old.Server.Flavour.MariaDB() {
-		sql := "INSERT INTO types.docs (j) VALUES (NULL)"
-		for range 500 {
-			sql += ", (JSON_ARRAY(" + g.JSON(3) + "))"
-		}
-		p.exec(p.old, sql+`; SET time_zone = '+05:00'; ALTER TABLE types.zone ADD day DATE AS (DATE(at)) STORED`)
-		warnings = []string{"JSON column j of types.docs", "generated column of types.zone"}
+		p.exec(p.old, `SET time_zone = '+05:00'; ALTER TABLE types.zone ADD day DATE AS (DATE(at)) STORED`)
+		warnings = []string{"generated column of types.zone"}
 	}
 	p.says(p.restore("types.*", "").Warnings, warnings...)
 	p.same(append(checks, "SELECT j FROM types.docs ORDER BY id")...)

@@ -1,12 +1,7 @@
 package table
 
 import (
-	"bytes"
-	"encoding/json"
-	"math"
 	"slices"
-	"strconv"
-	"strings"
 
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
@@ -23,6 +18,10 @@ type column struct {
 	write writer
 	// generated means that the source computes the value.
 	generated bool
+	// document means MySQL's JSON, which appendJSON writes. The column before it has the types of its values.
+	document bool
+	// mayDiffer means that the value is not compared, because a doubt says that it changes.
+	mayDiffer bool
 }
 
 func columnsOf(old *session, t *schema.Table, timestamp writer) (all []column) {
@@ -52,7 +51,8 @@ func columnsOf(old *session, t *schema.Table, timestamp writer) (all []column) {
 		case c.DataType == "timestamp":
 			out.write = timestamp
 		case c.DataType == "json":
-			out.write = appendJSON
+			all = append(all, column{read: readTypes(name)})
+			out.document = true
 		case c.DataType == "uuid", c.DataType == "inet4", c.DataType == "inet6":
 			out.write = appendText
 		}
@@ -74,56 +74,4 @@ func appendText(sql, value []byte) []byte {
 		sql = append(sql, b)
 	}
 	return append(sql, '\'')
-}
-
-// appendJSON appends a document of MySQL. Its parser would round a DECIMAL, and the last digit of a DOUBLE. So a
-// document with such numbers is built from SQL values.
-func appendJSON(sql, document []byte) []byte {
-	d := json.NewDecoder(bytes.NewReader(document))
-	d.UseNumber()
-	built, rounds := []byte("CAST("), false
-	for token, err := d.Token(); err == nil; token, err = d.Token() {
-		if token == json.Delim('}') || token == json.Delim(']') {
-			built = append(built, ')')
-			continue
-		}
-		if built[len(built)-1] != '(' {
-			built = append(built, ',')
-		}
-		switch v := token.(type) {
-		case json.Delim:
-			function := "JSON_ARRAY("
-			if v == '{' {
-				function = "JSON_OBJECT("
-			}
-			built = append(built, function...)
-		case string:
-			built = appendText(built, []byte(v))
-		case bool:
-			built = strconv.AppendBool(built, v)
-		case json.Number:
-			_, notInteger := v.Int64()
-			built, rounds = append(built, numberSQL(string(v))...), rounds || notInteger != nil
-		default:
-			built = append(built, "NULL"...)
-		}
-	}
-	if !rounds {
-		return appendText(sql, document)
-	}
-	return append(append(sql, built...), " AS JSON)"...)
-}
-
-// numberSQL returns a number of a document as a DOUBLE if MySQL prints a DOUBLE like that. Otherwise, SQL already
-// gives the text its type.
-func numberSQL(text string) string {
-	f, _ := strconv.ParseFloat(text, 64) // a number that is out of range does not print as text
-	printed := strconv.FormatFloat(f, 'f', -1, 64)
-	if f == math.Trunc(f) && math.Abs(f) < 1e15 {
-		printed += ".0"
-	}
-	if printed == text && strings.Contains(text, ".") && (f == 0 || math.Abs(f) >= 1e-15) {
-		return text + "e0"
-	}
-	return text
 }

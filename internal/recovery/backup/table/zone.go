@@ -151,8 +151,8 @@ func (p *Plan) settleZone(t *Table, now *session, build func(zone string) bool) 
 	zone, exact := p.zone, build(p.zone)
 	refused := refusesRow(now.err)
 	if p.zoneMatters(t) && (refused || now.err == nil && !exact) {
-		p.warn("the rows of %s do not fit the time zone %s, so the binlog has statements in UTC. Replicas keep that "+
-			"zone: run STOP REPLICA; START REPLICA on each after it has applied the restore", t.to, p.zone)
+		p.doubt("zone", "the rows of %s do not fit the time zone %s, so the binlog has statements in UTC. Replicas "+
+			"keep that zone: run STOP REPLICA; START REPLICA on each after it has applied the restore", t.to, p.zone)
 		now.err = nil
 		zone, exact = utc, build(utc)
 		if !refused && (refusesRow(now.err) || now.err == nil && !exact) {
