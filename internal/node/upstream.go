@@ -15,6 +15,14 @@ func (n *Node) watchUpstream() {
 	})
 }
 
+// pulling returns the status of this node's link to the source, which is zero if there is none.
+func (n *Node) pulling() source.Status {
+	if p := n.following.Load().Puller; p != nil {
+		return p.Status()
+	}
+	return source.Status{}
+}
+
 // showUpstream adds to a status whether the source is stale. Later times cannot be restored.
 func showUpstream(st *api.Status, u source.Upstream) {
 	if u == (source.Upstream{}) {

@@ -240,6 +240,8 @@ func incidentSettings() []Record {
 		{Setting, DifferencesKey, Differences, nil, "the pairs of servers whose rows have differed in a comparison"},
 		{Setting, DistrustKey, Distrust, nil, "all reasons why servers may have wrong rows, with their intervals"},
 		{Setting, "ddl-read", Distrust, nil, "how far the leader has looked for DDL that makes tables suspect"},
+		{Setting, LateKey, Late, nil, "the transactions of a MariaDB that have arrived long after their time"},
+		{Setting, LateReadKey, Late, nil, "how far the leaders have looked for such transactions"},
 		{Setting, "copying/", Distrust, nil, "the copy that a managed server is getting, by name"},
 		{Setting, "compared/", Differences, nil, "the last comparison of a managed server with the source, by name"},
 		{Setting, CompareTimerKey, CompareTimer, nil, "the last success and the last failure of regular comparisons"},
@@ -317,6 +319,15 @@ const NeedsKey = "replay-needs"
 
 // StopsKey is like NeedsKey, for what the binlog itself shows.
 const StopsKey = "replay-stops"
+
+// The settings of package late. The archive has them in its state, for restores.
+const (
+	LateKey     = "late"
+	LateReadKey = "late-read"
+)
+
+// Late is the data format from which the leader writes LateKey and LateReadKey.
+const Late = 12
 
 // DriftsKey is the setting with the servers that have failed a backup test. The archive has a copy, for restores.
 const DriftsKey = "backup-drifts"

@@ -69,7 +69,7 @@ func (m *Monitor) noticeSemiSyncOff(ctx context.Context, source mysqlctl.Server)
 	}
 	off := "semi-sync was turned off at the source while kingbus was not connected"
 	g.Risks, g.Bypasses = append(g.Risks, off), []string{off}
-	unchanged := func(now *roster.Roster) bool { return now.Revision == before.Revision }
+	unchanged := func(now *roster.Roster) bool { return now.Unchanged(before.Revision) }
 	return m.fleet.Store.PutIf(ctx, roster.GuaranteeKey, meta.Encode(g), unchanged)
 }
 
@@ -115,6 +115,6 @@ func strictAgain(_ context.Context, r review) (bool, error) {
 func endBypass(ctx context.Context, r review) error {
 	g, _ := r.seen.Source.Guarantee(r.source.UUID)
 	g.Unread = false
-	unchanged := func(now *roster.Roster) bool { return now.Revision == r.seen.Revision }
+	unchanged := func(now *roster.Roster) bool { return now.Unchanged(r.seen.Revision) }
 	return r.m.fleet.Store.PutIf(ctx, roster.GuaranteeKey, meta.Encode(g), unchanged)
 }

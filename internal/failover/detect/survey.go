@@ -41,7 +41,7 @@ func (m *Monitor) survey(ctx context.Context) {
 	for notify.Pause(ctx, notify.Next(time.Second)) {
 		now, managed := m.fleet.Now(), false
 		refused := m.fleet.Host.Link().Refusal != "" // the advice for a refusal depends on the other servers
-		if now.Revision == revision && refused == wasRefused && time.Now().Before(next) {
+		if now.Unchanged(revision) && refused == wasRefused && time.Now().Before(next) {
 			continue
 		}
 		revision, wasRefused, next = now.Revision, refused, time.Now().Add(surveyEvery)

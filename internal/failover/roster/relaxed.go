@@ -63,7 +63,7 @@ func (s *Store) SwapRelaxed(ctx context.Context, name string, old, with Relaxed)
 func (s *Store) AddOwnRelaxed(ctx context.Context, revision uint64, x Relaxed) error {
 	x.Own = true
 	return s.Update(ctx, func(now *Roster) (Change, error) {
-		if now.Revision != revision || now.Switching() || now.Relaxed(x.UUID).Exists() {
+		if !now.Unchanged(revision) || now.Switching() || now.Relaxed(x.UUID).Exists() {
 			return nil, ErrChanged
 		}
 		return Change{relaxed.key: relaxed.with(now, x.UUID, x)}, nil

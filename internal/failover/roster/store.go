@@ -97,7 +97,7 @@ func (s *Store) While(holds func(*Roster) error) *Store {
 // At returns a Store that refuses a change after a revision.
 func (s *Store) At(revision uint64) *Store {
 	return s.While(func(now *Roster) error {
-		if now.Revision != revision {
+		if !now.Unchanged(revision) {
 			return ErrChanged
 		}
 		return nil

@@ -153,7 +153,7 @@ func (u *upkeep) round(ctx context.Context, revision uint64) error {
 func (u *upkeep) unchanged(revision uint64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		err := u.fleet.Stream.CatchUp(ctx)
-		if err == nil && u.fleet.Now().Revision != revision {
+		if err == nil && !u.fleet.Now().Unchanged(revision) {
 			err = roster.ErrChanged
 		}
 		return err

@@ -62,8 +62,8 @@ func TestDecideBehind(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			node := &behind{
-				own:     Settings{1, map[string]json.RawMessage{"k": []byte(c.own)}},
-				cluster: Settings{1, map[string]json.RawMessage{"k": []byte(c.cluster)}},
+				own:     Settings{Revision: 1, Values: map[string]json.RawMessage{"k": []byte(c.own)}},
+				cluster: Settings{Revision: 1, Values: map[string]json.RawMessage{"k": []byte(c.cluster)}},
 				cutOff:  c.cutOff,
 			}
 			if c.own != c.cluster {
@@ -86,5 +86,19 @@ func TestDecideBehind(t *testing.T) {
 				t.Errorf("%s: %v after %v, and the cluster has %q", name, err, waited, after)
 			}
 		})
+	}
+}
+
+func TestUnchanged(t *testing.T) {
+	s := Settings{Revision: 1}
+	for i, step := range []struct {
+		key    string
+		oldest uint64 // the oldest revision whose decisions hold
+	}{{"late-read", 1}, {"late", 1}, {"source", 4}, {"late-read", 4}} {
+		var err error
+		s, err = s.Apply(uint64(i+2), Change{Revision: s.Revision, Values: map[string]json.RawMessage{step.key: {'1'}}})
+		if err != nil || !s.Unchanged(step.oldest) || s.Unchanged(step.oldest-1) || s.Unchanged(s.Revision+1) {
+			t.Errorf("after change %d: %+v, %v", i, s, err)
+		}
 	}
 }

@@ -13,12 +13,15 @@ package meta
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"sync"
+
+	"kingbus/internal/base/formats"
 )
 
 // Settings are the settings of the whole cluster. Do not change them in place.
@@ -26,6 +29,14 @@ type Settings struct {
 	// Revision is the index of the entry that last changed the settings, 0 if none did.
 	Revision uint64
 	Values   map[string]json.RawMessage
+
+	stable uint64 // the revision since which only the late transactions have changed, or 0
+}
+
+// Unchanged reports whether a decision by the settings of a revision still holds. The record of late transactions does
+// not count: it changes every few seconds, so work that takes longer would never finish.
+func (s Settings) Unchanged(revision uint64) bool {
+	return cmp.Or(s.stable, s.Revision) <= revision && revision <= s.Revision
 }
 
 // Limits of settings, in bytes.
@@ -69,7 +80,11 @@ func (s Settings) Apply(index uint64, c Change) (Settings, error) {
 	if values == nil {
 		values = map[string]json.RawMessage{}
 	}
+	stable := cmp.Or(s.stable, s.Revision)
 	for key, value := range c.Values {
+		if key != formats.LateKey && key != formats.LateReadKey {
+			stable = 0
+		}
 		if removes(value) {
 			delete(values, key)
 			continue
@@ -79,7 +94,7 @@ func (s Settings) Apply(index uint64, c Change) (Settings, error) {
 	if err := check(values); err != nil {
 		return s, err
 	}
-	return Settings{index, values}, nil
+	return Settings{index, values, stable}, nil
 }
 
 // removes reports whether a value of a Change removes its setting.

@@ -17,6 +17,7 @@ import (
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/upload"
 	"kingbus/internal/storage/history"
+	"kingbus/internal/storage/late"
 	"kingbus/internal/storage/stream"
 )
 
@@ -125,6 +126,7 @@ func (from Archived) settings() map[string]json.RawMessage {
 	values := map[string]json.RawMessage{}
 	maps.Copy(values, journal.Without(from.Settings.Values)) // a leader before 0.4.0 archives the events, too
 	maps.Copy(values, from.State.Settings)
+	late.Cut(values, from.End)
 	delete(values, upload.Key) // the new cluster finds out what the archive has
 	values[stream.OwnFilesKey] = meta.Encode(from.OwnFiles)
 	return values

@@ -39,6 +39,7 @@ type Transaction struct {
 	Committed time.Time `json:"committed"`
 
 	id        gtid.GTID
+	at        binlog.Position
 	anonymous bool // the transaction has no GTID
 }
 
@@ -126,6 +127,9 @@ func (r *Restorer) locate(ctx context.Context, to Moment, p *Plan) (stream.Place
 		if err == nil {
 			p.Last, p.Next, err = r.at(place.Position).around(ctx, place)
 		}
+	}
+	if err == nil && !to.Time.IsZero() && place.Executed.IsMaria() {
+		place, err = r.settleTime(ctx, to.Time, place, p)
 	}
 	if err == nil && r.Vouch != nil {
 		err = r.Vouch(ctx, to.Time, place)
@@ -361,6 +365,8 @@ func timeText(t time.Time) string {
 // methods.
 type Binlog interface {
 	Status() stream.Status
+	Settings() meta.Settings
+	Timestamp(w stream.When) (at, now time.Time)
 	ReadBack(ctx context.Context, enough func() bool) error
 	CatchUp(ctx context.Context) error
 	Changed() <-chan struct{}

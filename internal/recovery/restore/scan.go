@@ -17,6 +17,7 @@ func (r *Restorer) scan(
 ) error {
 	return r.each(ctx, from, func(_ *scan.Reader, tx *scan.Transaction) (bool, error) {
 		t := Transaction{GTID: tx.GTID.String(), Committed: tx.Time, id: tx.GTID, anonymous: tx.GTID.IsZero()}
+		t.at = tx.Position
 		return f(tx.Position, t), nil
 	})
 }

@@ -124,6 +124,11 @@ func (a *asker) look(ctx context.Context) (changed, err error) {
 			return nil, err
 		}
 	}
+	if _, kingbus := variables[kingbusVariable]; a.was.maria && !kingbus {
+		if err := a.read(ctx); err != nil {
+			return nil, err
+		}
+	}
 	a.cfg.Stream.RefreshVariables(a.link.Epoch, servableOf(rows))
 	l := hook.Look{
 		Variables: variables,

@@ -59,6 +59,8 @@ type Status struct {
 	// End is where the stream ends once everything received is committed. Received can be later, because a
 	// source leaves out what the stream has.
 	End binlog.Position
+	// Reading is zero unless the source is a MariaDB.
+	Reading Reading
 
 	isKingbus bool     // the source is another kingbus
 	denied    *Problem // a refused login that is no Problem: see loginProblem

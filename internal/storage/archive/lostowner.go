@@ -14,8 +14,7 @@ import (
 
 // ErrOwnerLost is returned for an archive that has binlog files, but nothing that names its cluster.
 var ErrOwnerLost = errors.New("the archive has binlog files, but its objects in cluster/ are gone: copy them back " +
-	"from a backup or an older version in the store. `kingbus archive get` and `kingbus restore --archive` " +
-	"work without them")
+	"from a backup or an older version in the store. `kingbus archive get` works without them")
 
 // binlogGeneration returns the newest generation that has a whole file in the store, or 0. It needs
 // both objects of a file, because a single one may have landed in a directory that was just unmounted.

@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/history"
+	"kingbus/internal/storage/late"
 	"kingbus/internal/storage/stream"
 )
 
@@ -18,6 +19,20 @@ import (
 // that has the place. Errors: stream.ErrPurged, stream.ErrNotYet, stream.ErrNoFile,
 // *stream.PositionError, stream.ErrNoHistory, *history.AmbiguousError, *history.Refusal.
 func (c Catalogue) Find(ctx context.Context, t stream.Target) (stream.Place, error) {
+	place, err := c.findLogged(ctx, t)
+	if err != nil || t.Time.IsZero() || !place.Executed.IsMaria() {
+		return place, err
+	}
+	at, _ := c.Timestamp(t.Time)
+	from := c.Histories().Before(place.Position.File)
+	if s, found := late.Parse(c.Settings().Values).First(at, from, place.Position); found {
+		return c.findLogged(ctx, stream.Target{Position: s.Position})
+	}
+	return place, nil
+}
+
+// findLogged is Find by the times in the binlog alone.
+func (c Catalogue) findLogged(ctx context.Context, t stream.Target) (stream.Place, error) {
 	list := c.Histories()
 	switch {
 	case len(list) == 0 || t.History < 0 || t.History > list.Current():
@@ -133,6 +148,18 @@ func (c Catalogue) oldestFile(st stream.Status) uint64 {
 		return number(v.before[0].Name)
 	}
 	return number(st.Files[0].Name)
+}
+
+// OldestKnown returns the oldest file that can be had, or "" if this node does not know it now. It never waits.
+func (c Catalogue) OldestKnown() string {
+	if c.Archived != nil {
+		file, _ := c.Archived.first() // "" also until the archive is listed
+		return file
+	}
+	if c.Elsewhere != nil && c.Elsewhere() != nil {
+		return ""
+	}
+	return c.Oldest()
 }
 
 // oneHistory is the binlog up to the end of the history in which it begins.

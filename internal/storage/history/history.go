@@ -218,3 +218,6 @@ func (e *AmbiguousError) Error() string {
 	}
 	return fmt.Sprintf("%s is in several histories of the binlog: %s", e.What, strings.Join(names, "; "))
 }
+
+// Before returns the end of the history before that of a file, or zero for the first history.
+func (l List) Before(file string) binlog.Position { return l.Get(l.Of(file)).End }

@@ -46,11 +46,13 @@ func testRestoreMariaDB(t *testing.T, flavour mysqltest.Flavour) {
 		"CREATE EVENT d.daily ON SCHEDULE EVERY 1 DAY DO DO 1")
 	b.moment.data = dataOf(t, src)
 	rig.Execute(t, src, prepareXA("last", 99999))
-	rows, err := src.Query(t.Context(), "SET gtid_domain_id = 5; DELETE FROM d.kept; SELECT @@last_gtid")
+	// The mistake begins before the moment, and is committed after it.
+	rows, err := src.Query(t.Context(), "SET gtid_domain_id = 5, @moment = UTC_TIMESTAMP() + INTERVAL 2 SECOND; "+
+		"DELETE FROM d.kept WHERE SLEEP(6) = 0; SELECT @@last_gtid, @moment")
 	b.must(err)
 	mistake, err := gtid.ParseAnyGTID(rows[0][0])
 	b.must(err)
-	b.end = "--before-gtid=" + mistake.String()
+	b.end = "--to=" + rows[0][1]
 	b.node.Await("the mistake", func(s api.Status) bool { return s.Stream.Executed.Contains(mistake) })
 	prepare := func(info string) {
 		t.Helper()
@@ -77,6 +79,7 @@ func testRestoreMariaDB(t *testing.T, flavour mysqltest.Flavour) {
 	}
 	info, err := os.ReadFile(infos[0])
 	b.must(err)
+	b.end = "--before-gtid=" + mistake.String()
 	options.Name, options.Copy = "copy", &mysqltest.Instance{DataDir: copied, ServerID: src.ServerID + 1}
 	b.server = mysqltest.Start(t, options)
 	prepare(b.file("info", info))

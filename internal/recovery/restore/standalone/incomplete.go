@@ -43,6 +43,9 @@ func ending(found archive.Audit, end string) (e restore.Ending, err error) {
 	switch {
 	case end != "" && end != found.End.File:
 		return e, fmt.Errorf("--archive-end: the archive has no file %.64q. `kingbus archive list` shows them", end)
+	case found.NoOwner != nil:
+		e.Warnings = append(e.Warnings, fmt.Sprintf("the archive is read only up to %s. It lacks its objects in "+
+			"cluster/ and state/, so nothing says where the binlog has ended", found.End))
 	case end != "":
 		e.Warnings = append(e.Warnings, fmt.Sprintf("the archive is read only up to %s", found.End))
 	case lacks:

@@ -205,6 +205,17 @@ func TestEachObjectLost(t *testing.T) {
 	try("intact", true, nil)
 	try("remove", false, os.RemoveAll, "parts")
 	try("remove", false, os.RemoveAll, "state", "histories")
+	historytest.RunBubble(t, "a copy that has ended after binlog/", func(t *testing.T) {
+		copied := t.TempDir()
+		ok(t, os.CopyFS(filepath.Join(copied, "binlog"), os.DirFS(filepath.Join(dir, "binlog"))))
+		if _, err := o.replay(t, copied, ""); !wayOn.MatchString(fmt.Sprint(err)) {
+			t.Errorf("without --archive-end: %v", err)
+		}
+		p, err := o.replay(t, copied, "binlog.000002")
+		if err != nil || p.Left != 9 || !strings.Contains(fmt.Sprint(p.Doubts), "lacks its objects in cluster/") {
+			t.Errorf("with --archive-end: %+v, %v", p, err)
+		}
+	})
 	objects := 0
 	for object, err := range store.Folder(dir).List(t.Context(), "", "") {
 		ok(t, err)

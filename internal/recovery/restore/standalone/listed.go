@@ -3,6 +3,7 @@ package standalone
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -22,11 +23,29 @@ type listed struct {
 	used   atomic.Bool
 }
 
+// The identity of a cluster that the archive does not name. Only a restored server sees it.
+const (
+	substituteID   = 1<<31 - 19
+	substituteUUID = "00000000-0000-0000-0000-000000000002"
+)
+
 // list reads what an archive has and lacks. end is Config.End.
 func list(ctx context.Context, a *archive.Archive, end string) (*listed, error) {
 	audit, err := a.Audit(ctx)
-	if err = cmp.Or(err, audit.NoOwner); err != nil {
+	if err != nil {
 		return nil, err
+	}
+	switch {
+	case errors.Is(audit.NoOwner, archive.ErrOwnerLost) && end != "":
+		audit.Owner.ServerID, audit.Owner.ServerUUID = substituteID, substituteUUID
+	case errors.Is(audit.NoOwner, archive.ErrOwnerLost):
+		last := audit.End.File
+		if l, lacks := audit.First(archive.LacksHistory); lacks {
+			last = l.File
+		}
+		return nil, fmt.Errorf("%w. `kingbus restore --archive-end %s` restores what this copy has", audit.NoOwner, last)
+	case audit.NoOwner != nil:
+		return nil, audit.NoOwner
 	}
 	l := &listed{Archive: a, audit: audit}
 	l.ending, err = ending(audit, end)

@@ -118,7 +118,8 @@ func archived(s meta.Settings) map[string]json.RawMessage {
 	values := journal.Without(s.Values)
 	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
 		return strings.HasPrefix(key, formats.RewindFilePrefix) || key == formats.NotifiedKey ||
-			key == formats.SeenBackupsKey || key == formats.HeardKey
+			key == formats.SeenBackupsKey || key == formats.HeardKey ||
+			key == formats.LateKey || key == formats.LateReadKey // the state has these two
 	})
 	return values
 }

@@ -33,6 +33,8 @@ func publicSettings() []string {
 		formats.DifferencesKey,
 		formats.NeedsKey,
 		formats.StopsKey,
+		formats.LateKey,
+		formats.LateReadKey,
 		formats.DriftsKey,
 		formats.DistrustKey,
 		formats.LoopbackKey,

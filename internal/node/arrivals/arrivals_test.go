@@ -1,0 +1,123 @@
+package arrivals
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/recovery/restore"
+	"kingbus/internal/replication/source"
+	"kingbus/internal/storage/catalogue"
+	"kingbus/internal/storage/stream"
+	"kingbus/test/kit/binlogtest"
+	"kingbus/test/kit/historytest"
+	"kingbus/test/kit/streamtest"
+)
+
+// TestRestoreToTime follows a MariaDB whose clock is 2.5 s slow, which the stream does not know.
+func TestRestoreToTime(t *testing.T) { historytest.InBubble(t, testRestoreToTime) }
+
+func testRestoreToTime(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, s := t.Context(), historytest.Empty(t)
+	clock := func() time.Time { return time.Now().Add(-2500 * time.Millisecond) }
+	link, err := s.StartLink(ctx, stream.Source{ServerID: 7, Version: binlogtest.MariaVersion})
+	must(err)
+	feed, err := streamtest.NewFeed(link)
+	must(err)
+	must(feed.Rotate(ctx, "binlog.000001"))
+	m := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 7, Checksum: binlog.ChecksumCRC32}}
+	m.Time = uint32(clock().Unix())
+	must(feed.Append(ctx, m.Begin(make([]byte, stream.RunHeader), "binlog.000001")))
+
+	var committed atomic.Int64
+	r := Recorder{Log: slog.New(slog.DiscardHandler), Binlog: catalogue.Catalogue{Stream: s}}
+	r.Link = func() source.Status {
+		var all gtid.Set
+		if n := committed.Load(); n > 0 {
+			all.Add(gtid.GTID{SID: gtid.MariaSID(0, 7), GNO: n})
+		}
+		return source.Status{Reading: source.Reading{Clock: clock(), Position: all.Position(), At: time.Now()}}
+	}
+	lead := func() (stop func()) {
+		var running sync.WaitGroup
+		ctx, cancel := context.WithCancel(ctx)
+		running.Go(func() { _ = r.Run(ctx) })
+		time.Sleep(2 * time.Second)
+		return func() {
+			cancel()
+			running.Wait()
+		}
+	}
+	// write returns the whole second in the middle between the beginning of a statement and its arrival.
+	write := func(takes, delay time.Duration) time.Time {
+		time.Sleep(10 * time.Second)
+		began := clock()
+		m.Time = uint32(began.Unix())
+		time.Sleep(takes)
+		g := gtid.GTID{SID: gtid.MariaSID(0, 7), GNO: committed.Add(1)}
+		time.Sleep(delay)
+		must(feed.Append(ctx, m.Transaction(make([]byte, stream.RunHeader), g, 10)))
+		time.Sleep(time.Second)
+		return began.Add((takes + delay) / 2).Truncate(time.Second)
+	}
+
+	const long = 20 * time.Second
+	write(0, 0)
+	older := write(long, 0)
+	stop := lead()
+	slow := write(long, 0)
+	timely := write(0, 0).Add(2 * time.Second)
+	behind := write(0, long)
+	stop()
+	leaderless := write(long, 0)
+	stop = lead()
+	idle := clock().Add(3 * time.Second).Truncate(time.Second)
+	time.Sleep(10 * time.Second)
+	stop()
+	stop = lead()
+	write(0, 0)
+	stop()
+	unread := write(long, 0)
+	write(0, 0)
+
+	restorer := restore.New(restore.Restorer{Binlog: r.Binlog})
+	for name, tc := range map[string]struct {
+		to    time.Time
+		last  string
+		doubt bool
+	}{
+		"before the first leader":     {older, "0-7-2", true},
+		"during a slow statement":     {slow, "0-7-2", false},
+		"after its commit":            {slow.Add(long/2 + 2*time.Second), "0-7-3", false},
+		"after a timely one":          {timely, "0-7-4", false},
+		"while the link was behind":   {behind, "0-7-5", true},
+		"between two leaders":         {leaderless, "0-7-6", true},
+		"a new leader, and no commit": {idle.Add(8 * time.Second), "0-7-6", false},
+		"after the last leader":       {unread, "0-7-8", true},
+	} {
+		goal, err := restorer.Locate(ctx, restore.Moment{Target: stream.Target{Time: stream.At(tc.to)}})
+		must(err)
+		backup, err := gtid.ParseAnySet("0-7-1")
+		must(err)
+		p, err := goal.From(ctx, backup, 1)
+		must(err)
+		if p.Last.GTID != tc.last || (len(p.Doubts) > 0) != tc.doubt {
+			t.Errorf("%s: the restore ends with %s, and has the doubts %v", name, p.Last.GTID, p.Doubts)
+		}
+	}
+	place, err := r.Binlog.Find(ctx, stream.Target{Time: stream.At(slow)}) // as for a search and an undo
+	if err != nil || place.Executed.Count() != 2 {
+		t.Errorf("during a slow statement, Find returns %v, %v", place, err)
+	}
+}
