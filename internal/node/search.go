@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/search"
 )
@@ -19,7 +20,7 @@ const (
 )
 
 func (n *Node) searcher() *search.Searcher {
-	return &search.Searcher{Binlog: n.binlog, Define: n.define, CatchUp: n.catchUp, Memory: n.memory}
+	return &search.Searcher{Binlog: n.binlog, Define: n.define, Spell: n.spell, CatchUp: n.catchUp, Memory: n.memory}
 }
 
 // define implements search.Searcher.Define.
@@ -31,6 +32,17 @@ func (n *Node) define(ctx context.Context, database, name string) (t *schema.Tab
 		return err
 	})
 	return t, err
+}
+
+// spell implements search.Searcher.Spell.
+func (n *Node) spell(ctx context.Context, name string) (names []lexer.TableName, err error) {
+	ctx, cancel := context.WithTimeout(ctx, defineTime)
+	defer cancel()
+	err = n.logins.OnTables(ctx, func(q instance.Querier) error {
+		names, err = schema.Spellings(ctx, q, name)
+		return err
+	})
+	return names, err
 }
 
 // catchUp implements search.Searcher.CatchUp.

@@ -53,6 +53,17 @@ func ParseMoment(s string, local *time.Location) (Moment, error) {
 		"'2026-01-31 14:00:00 +01:00', nor an age like 10m or 7d", s)
 }
 
+// ParseUntil is ParseMoment for the end of a range, which is not part of it. A date without a time includes that day,
+// so it gives the beginning of the next one.
+func ParseUntil(s string, local *time.Location) (Moment, error) {
+	m, err := ParseMoment(s, local)
+	const hour = 4
+	if parts := timeParts(s); !m.At.IsZero() && parts != nil && parts[hour] == "" {
+		m.At = m.At.AddDate(0, 0, 1)
+	}
+	return m, err
+}
+
 // binlogTime converts a match of binlogTimeRE. mysqlbinlog prints local times, and kingbus reads UTC.
 // Where these differ, the text needs an offset.
 func binlogTime(m []string, local *time.Location) (Moment, error) {

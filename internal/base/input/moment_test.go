@@ -48,6 +48,19 @@ func TestParseMoment(t *testing.T) {
 	}
 }
 
+func TestParseUntil(t *testing.T) {
+	for text, want := range map[string]string{
+		"2026-01-31": "2026-02-01T00:00:00Z", " 20261231 ": "2027-01-01T00:00:00Z",
+		"2026/1/31 +01:00": "2026-01-31T23:00:00Z", "2026-01-31 00:00": "2026-01-31T00:00:00Z",
+		"2026-01-31T00:00:00Z": "2026-01-31T00:00:00Z", "260131  0:00:00": "2026-01-31T00:00:00Z",
+		"@86400": "1970-01-02T00:00:00Z", "20260131s": "0001-01-01T00:00:00Z",
+	} {
+		if got, err := ParseUntil(text, time.UTC); err != nil || got.At.UTC().Format(time.RFC3339) != want {
+			t.Errorf("%q: %v, %v; want %s", text, got, err, want)
+		}
+	}
+}
+
 // TestFormat: the formatted values parse to the same value.
 func TestFormat(t *testing.T) {
 	for _, text := range []string{"14d", "36h", "90min", "61s", "250ms"} {

@@ -22,11 +22,7 @@ var (
 // in the zone. The year comes first: 01/02/2026 could mean two days.
 func Time(s string, zone *time.Location) (time.Time, error) {
 	bad := fmt.Errorf("%.64q is not a time like 2026-01-31 14:00:00 or 2026-01-31T14:00:00Z", s)
-	text := strings.TrimSpace(s)
-	m := timeRE.FindStringSubmatch(text)
-	if m == nil && !shortRE.MatchString(text) {
-		m = numberRE.FindStringSubmatch(text)
-	}
+	m := timeParts(s)
 	if m == nil {
 		return time.Time{}, bad
 	}
@@ -60,4 +56,13 @@ func Time(s string, zone *time.Location) (time.Time, error) {
 		return time.Time{}, fmt.Errorf("%.64q is no valid date and time", s)
 	}
 	return t, nil
+}
+
+// timeParts returns the match of timeRE or numberRE, or nil.
+func timeParts(s string) []string {
+	text := strings.TrimSpace(s)
+	if m := timeRE.FindStringSubmatch(text); m != nil || shortRE.MatchString(text) {
+		return m
+	}
+	return numberRE.FindStringSubmatch(text)
 }

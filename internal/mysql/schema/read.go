@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/lexer"
 )
 
 // Read returns the whole definition of a table. The error wraps ErrNotFound if the server shows no such table.
@@ -32,6 +33,16 @@ func ReadColumns(ctx context.Context, q instance.Querier, schema, name string) (
 	r.definition()
 	r.table.Parents = r.foreignKeys(r.own("KEY_COLUMN_USAGE", usageOrder))
 	return r.result()
+}
+
+// Spellings returns up to 100 tables of any schema that have a name in any letter case.
+func Spellings(ctx context.Context, q instance.Querier, name string) (names []lexer.TableName, err error) {
+	r := reader{ctx: ctx, q: q}
+	for _, m := range r.query(fmt.Sprintf("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE "+
+		"CONVERT(TABLE_NAME USING utf8mb4) COLLATE utf8mb4_general_ci = _utf8mb4 X'%x' LIMIT 100", name)) {
+		names = append(names, lexer.TableName{Schema: m["TABLE_SCHEMA"], Table: m["TABLE_NAME"]})
+	}
+	return names, r.err
 }
 
 // reader reads one definition. After the first error, its queries return no rows.

@@ -19,13 +19,15 @@ import (
 func (r *run) begin() error {
 	since, now := r.Binlog.Timestamp(r.since)
 	until, _ := r.Binlog.Timestamp(r.until)
+	r.began = now
 	switch {
 	case r.since.IsZero():
 	case since.After(now):
 		return invalid("the range begins in the future: it is %s at the source. A time without an offset is UTC",
 			timeText(now))
 	case !r.until.IsZero() && !until.After(since):
-		return invalid("the range is empty: since must be earlier than until")
+		return invalid("the range from %s to %s is empty: since must be earlier than until", timeText(since),
+			timeText(until))
 	}
 	if !r.since.IsZero() {
 		r.span.since = since
@@ -127,6 +129,34 @@ func (r *run) extend() (bool, error) {
 	r.parts.Rest.From, r.parts.Files = oldest.Position(), r.Binlog.Status().Files
 	r.progress.Total = r.summary.Bytes + r.parts.Rest.Size(r.parts.Files)
 	return true, nil
+}
+
+// reached notes the time of a transaction in the range.
+func (r *run) reached(t time.Time) {
+	if t.After(r.newest) {
+		r.newest = t
+	}
+}
+
+// times returns the range of time that was searched, or zeros. A side has the time of the filter only if the search
+// has got that far. Otherwise, it has the time of the last transaction that was read there.
+func (r *run) times() (since, until time.Time) {
+	since, until = r.span.since, r.span.until
+	if r.openStart || r.summary.Next != nil || r.foundNamed() {
+		since = r.oldest
+	}
+	if until.IsZero() || until.After(r.began) {
+		until = r.began
+	}
+	continued := r.req.Before != nil && r.summary.To != r.untilAt
+	mayEndEarly := (r.WithoutNode || r.hints.down != nil) && !r.status.End.After(r.summary.To)
+	if continued || mayEndEarly && !r.newest.IsZero() || r.untilAt.File == "" && r.newest.After(until) {
+		until = r.newest
+	}
+	if since.IsZero() || until.Before(since) {
+		return time.Time{}, time.Time{}
+	}
+	return since.UTC(), until.UTC()
 }
 
 // end says what is missing in the range that was searched.

@@ -186,7 +186,7 @@ func Kinds() []string {
 
 func parseKinds(words []string) (kinds []scan.Kind, err error) {
 	for _, list := range words {
-		for word := range strings.SplitSeq(list, ",") {
+		for _, word := range items(list) {
 			if word = input.Word(word); !slices.Contains(Kinds(), word) {
 				return nil, invalid(
 					"%.40q is no kind of change%s: use %s. CREATE, ALTER, DROP and RENAME are ddl",
@@ -206,8 +206,8 @@ func parseKinds(words []string) (kinds []scan.Kind, err error) {
 // ParseConnections returns Filter.Connections for numbers with commas between them. Errors wrap ErrRequest.
 func ParseConnections(lists []string) (ids []uint32, _ error) {
 	for _, list := range lists {
-		for word := range strings.SplitSeq(list, ",") {
-			id, err := strconv.ParseUint(strings.TrimSpace(word), 10, 32)
+		for _, word := range items(list) {
+			id, err := strconv.ParseUint(word, 10, 32)
 			if err != nil {
 				return nil, invalid("%.40q is no connection: give the number that CONNECTION_ID() returns", word)
 			}

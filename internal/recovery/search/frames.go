@@ -57,6 +57,7 @@ func (r *run) skip(f *scan.Frame) error {
 	if !f.First.IsZero() {
 		r.oldest = f.First
 	}
+	r.reached(f.Last)
 	r.summary.From = f.From
 	r.summary.Bytes += f.To.Pos - f.From.Pos
 	r.progress.File = f.From.File

@@ -51,6 +51,7 @@ func output(t *testing.T, b Binlog, req Request) string {
 		err := (&Searcher{Binlog: b, Define: defineBlobs}).Run(t.Context(), req, true, func(l Line) error {
 			if l.Done != nil {
 				req.Before = l.Done.Next
+				l.Done.Since, l.Done.Until = time.Time{}, time.Time{} // the frames of scantest have no times
 			}
 			if l.Progress != nil {
 				return nil

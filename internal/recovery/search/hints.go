@@ -91,8 +91,16 @@ func (r *run) explanations() (list []Note) {
 		})
 	for _, p := range r.tables {
 		names, occurs := p.candidates(seen)
-		if !occurs && r.summary.Next == nil && r.req.Before == nil && len(seen) < maxSeen {
-			list = append(list, r.unknownTable(p, names, seen)...)
+		explains := !occurs && r.summary.Next == nil && r.req.Before == nil && len(seen) < maxSeen
+		absent := false
+		if explains || !occurs && mayCascade {
+			names, absent = r.spell(p, names)
+		}
+		if p.namesSchema(seen) {
+			list = append(list, Note{Code: NoteNoTable, Text: fmt.Sprintf("no table in the range matches %s. For all "+
+				"tables of that schema, write %[1]s.*", p.text)})
+		} else if explains {
+			list = append(list, r.unknownTable(p, names, seen, absent)...)
 		}
 		if mayCascade && (p.literal.Table != "" || r.summary.Matches == 0) {
 			list = append(list, r.cascades(names)...)
@@ -121,6 +129,13 @@ func (p tablePattern) candidates(seen []lexer.TableName) (names []lexer.TableNam
 	return slices.Compact(guesses), false
 }
 
+// namesSchema reports whether the pattern is the name of a schema in the range, and of no table there.
+func (p tablePattern) namesSchema(seen []lexer.TableName) bool {
+	isSchema := func(n lexer.TableName) bool { return strings.EqualFold(n.Schema, p.literal.Table) }
+	isTable := func(n lexer.TableName) bool { return p.table.MatchString(n.Table) }
+	return !strings.Contains(p.text, ".") && slices.ContainsFunc(seen, isSchema) && !slices.ContainsFunc(seen, isTable)
+}
+
 // ask returns the present definition of a table. Unlike define, it does not look for DDL.
 func (r *run) ask(n lexer.TableName) definition {
 	h := &r.hints
@@ -147,9 +162,27 @@ func (r *run) ask(n lexer.TableName) definition {
 	return d
 }
 
+// exists reports whether the source shows a table.
+func (r *run) exists(n lexer.TableName) bool { return r.ask(n).err == nil }
+
+// spell corrects the letter case of guesses, because a pattern ignores it, whereas the source may not. absent means
+// that the source shows no such table in any case.
+func (r *run) spell(p tablePattern, guesses []lexer.TableName) (_ []lexer.TableName, absent bool) {
+	if r.Spell == nil || len(guesses) == 0 || slices.ContainsFunc(guesses, r.exists) ||
+		!errors.Is(r.ask(guesses[0]).err, schema.ErrNotFound) {
+		return guesses, false
+	}
+	names, err := r.Spell(r.ctx, p.literal.Table)
+	names = slices.DeleteFunc(names, func(n lexer.TableName) bool { return !(Tables{p}).Match(n.Schema, n.Table) })
+	if len(names) == 0 {
+		return guesses, err == nil
+	}
+	return names, false
+}
+
 // unknownTable returns a note about a pattern that matches nothing in the range, unless the source has the table.
-func (r *run) unknownTable(p tablePattern, guesses, seen []lexer.TableName) []Note {
-	if slices.ContainsFunc(guesses, func(n lexer.TableName) bool { return r.ask(n).err == nil }) {
+func (r *run) unknownTable(p tablePattern, guesses, seen []lexer.TableName, absent bool) []Note {
+	if slices.ContainsFunc(guesses, r.exists) {
 		return nil
 	}
 	similar := make([]string, len(seen))
@@ -164,7 +197,7 @@ func (r *run) unknownTable(p tablePattern, guesses, seen []lexer.TableName) []No
 		}
 	}
 	text := "no table in the range matches " + p.text + input.Suggest(p.text, similar)
-	if p.literal.Schema != "" && len(guesses) > 0 && errors.Is(r.ask(guesses[0]).err, schema.ErrNotFound) {
+	if p.literal.Schema != "" && absent {
 		text += ". The source has no such table now, or kingbus's account there cannot see it"
 	}
 	return []Note{{Code: NoteNoTable, Text: text}}

@@ -87,6 +87,7 @@ func (r *run) fill(from scan.Binlog, p *part) error {
 		if first {
 			r.oldest = tx.Time
 		}
+		r.reached(tx.Time)
 		c.begin(tx)
 		if err := eachEvent(reader, c.event); err != nil {
 			return err

@@ -157,8 +157,20 @@ type Summary struct {
 	From  binlog.Position `json:"from"`
 	To    binlog.Position `json:"to"`
 	Bytes uint64          `json:"bytes"`
+	// Since and Until are the range of time that was searched, by the source's clock. They are missing if it is not
+	// known, because the search has read no transaction.
+	Since time.Time `json:"since,omitzero"`
+	Until time.Time `json:"until,omitzero"`
 	// Next is set if the search has reached its limit. As Request.Before, it continues the search.
 	Next *binlog.Position `json:"next,omitempty"`
 	// Incomplete is true if a note was.
 	Incomplete bool `json:"incomplete,omitempty"`
+}
+
+// Times returns Since and Until for people, in UTC and with a layout of package time. It returns "" without them.
+func (s Summary) Times(layout string) string {
+	if s.Since.IsZero() {
+		return ""
+	}
+	return s.Since.UTC().Format(layout) + " to " + s.Until.UTC().Format(layout)
 }

@@ -27,6 +27,7 @@ import (
 
 	"kingbus/internal/base/budget"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/history"
@@ -50,6 +51,8 @@ type Searcher struct {
 	Binlog Binlog
 	// Define returns the present definition of a table at the source. Optional.
 	Define func(ctx context.Context, schema, table string) (*schema.Table, error)
+	// Spell returns the tables at the source that have a name in any letter case. Optional.
+	Spell func(ctx context.Context, table string) ([]lexer.TableName, error)
 	// CatchUp waits a short time until Binlog has all transactions that the source has committed. Its
 	// error wraps ErrBehind if some are known to be missing. Optional.
 	CatchUp func(ctx context.Context) error
@@ -103,6 +106,8 @@ type run struct {
 	around    around
 	xa        map[string]xaEnd // ends of XA transactions whose first part the search has not reached
 	oldest    time.Time        // of the oldest transaction that was read
+	newest    time.Time        // of the newest one
+	began     time.Time        // by the source's clock
 	// lacking has the first column of a condition that a table lacked, unless tested says that another
 	// table had all.
 	lacking string
@@ -140,6 +145,7 @@ func (s *Searcher) Run(ctx context.Context, req Request, values bool, emit func(
 	if err := r.search(); err != nil {
 		return err
 	}
+	r.summary.Since, r.summary.Until = r.times()
 	if err := r.end(); err != nil {
 		return err
 	}
@@ -193,7 +199,7 @@ func (r *run) search() error {
 		}
 		size = min(4*size, largestPart)
 		if p.From != in.From { // it had too many matches
-			size = max((p.To.Pos-p.From.Pos)/2, smallestPart)
+			size, r.oldest = max((p.To.Pos-p.From.Pos)/2, smallestPart), p.items[0].tx.Time
 		}
 		r.parts.Rest.To, r.summary.From = p.From, p.From
 		r.summary.Bytes += p.To.Pos - p.From.Pos

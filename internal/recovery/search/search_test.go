@@ -66,7 +66,7 @@ func TestPartsAndPages(t *testing.T) {
 	b := binlogOf(t, "97-xa", "97-compressed", "maria118-xa", "maria118-compressed")
 	for _, f := range []Filter{{}, {Kinds: []string{"insert"}}, {MinRows: 2}, {Where: []string{"@1=1"}}} {
 		req := Request{Filter: f, Rows: 2}
-		want := find(t, &Searcher{Binlog: b}, req, true)
+		want := find(t, &Searcher{Binlog: b, WithoutNode: true}, req, true) // so the range does not end at the present
 		newestFirst := slices.IsSortedFunc(want.matches, func(a, b *Match) int {
 			if a.Position.After(b.Position) {
 				return -1
@@ -76,8 +76,8 @@ func TestPartsAndPages(t *testing.T) {
 		if want.Matches == 0 || !newestFirst {
 			t.Fatalf("%+v: %s", f, want.text())
 		}
-		if got := find(t, &Searcher{Binlog: b, partSize: 900}, req, true); got.text() != want.text() ||
-			got.Summary != want.Summary {
+		got := find(t, &Searcher{Binlog: b, WithoutNode: true, partSize: 900}, req, true)
+		if got.text() != want.text() || got.Summary != want.Summary {
 			t.Errorf("%+v: small parts give %+v, want %+v", f, got.Summary, want.Summary)
 		}
 		var pages result

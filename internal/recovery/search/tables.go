@@ -29,7 +29,7 @@ func ParseTables(texts []string) (tables Tables, err error) {
 		if len(text) > maxPattern {
 			return nil, invalid("a pattern for tables has more than %d bytes", maxPattern)
 		}
-		for _, pattern := range splitOutsideQuotes(text, ',') {
+		for _, pattern := range items(text) {
 			names := splitOutsideQuotes(pattern, '.')
 			if len(names) > 2 || slices.Contains(names, "") || strings.Count(pattern, "`")%2 != 0 {
 				return nil, invalid("%.80q is no table: write SCHEMA.TABLE, SCHEMA.* or TABLE, and put a name with a "+
@@ -45,6 +45,11 @@ func ParseTables(texts []string) (tables Tables, err error) {
 		}
 	}
 	return tables, nil
+}
+
+// items splits a list with commas, which may also end with one. It returns at least one item, even if that is "".
+func items(list string) []string {
+	return splitOutsideQuotes(strings.TrimSuffix(strings.TrimSpace(list), ","), ',')
 }
 
 // splitOutsideQuotes splits a text at a separator that is not in backticks, and trims the parts.

@@ -125,6 +125,7 @@ func (s searched) common() {
 		"!id=60", "!\x1b")
 	s.search(0, "--table orders --where id=43 --json", `"text":"\u001b[2J\u007f"`, `{"done":{"matches":2`)
 	s.search(0, "--table orders --min-rows 3", "delete 6", "insert 3", "2 transactions")
+	s.search(0, "--table orders --kind delete --until "+time.Now().UTC().Format(time.DateOnly), "delete 6", "Z to 20")
 	s.search(0, "--statement drop% --table shop.*", "ddl - DROP TABLE", "1 transaction matches")
 	s.search(8, "--table old --where n=42", "have numbers", "may have changed the table since", "no transaction")
 	s.search(0, "--table old --where @1=42", "insert @1=42")
@@ -138,6 +139,8 @@ func (s searched) special() {
 	s.search(0, "--kind other --statement CREATE%", "CREATE USER", "<secret>", "!hush")
 	s.search(0, "--kind other --statement %hush%", "no transaction")
 	s.search(8, "--table orders --where idd=42", `no column idd`, `did you mean "id"`)
+	s.search(0, "--table SHOP.Orders --since now", "no transaction", "!no table")
+	s.search(0, "--table shop.none --since now", "no such table now")
 	s.search(8, "--table plain --min-rows 5", "the binlog has only its statement")
 	s.search(2, "--since "+time.Now().Add(time.Hour).UTC().Format(time.RFC3339), "begins in the future")
 

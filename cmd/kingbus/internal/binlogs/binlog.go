@@ -146,7 +146,11 @@ must be set up again.`,
 // parseTime parses the value of a flag: a time, or an age like 7d in seconds. A time without an
 // offset is UTC. The node subtracts the age, because this machine's clock may differ.
 func parseTime(flag, s string) (at time.Time, secondsAgo *float64, err error) {
-	m, err := input.ParseMoment(s, time.Local)
+	parse := input.ParseMoment
+	if flag == "until" {
+		parse = input.ParseUntil
+	}
+	m, err := parse(s, time.Local)
 	switch {
 	case err != nil:
 		return at, nil, fmt.Errorf("--%s: %w", flag, err)

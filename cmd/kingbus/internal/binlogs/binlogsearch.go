@@ -201,7 +201,7 @@ func filterFlags(cmd *cobra.Command, p cli.Process) func() (search.Filter, error
 	flags := cmd.Flags()
 	since := flags.String("since", "", "committed at this time or later: a time like 2026-01-31T14:00:00Z, "+
 		"or an age like 30m")
-	until := flags.String("until", "", "committed before this time or age")
+	until := flags.String("until", "", "committed before this time or age; a date alone includes that day")
 	flags.StringArrayVar(&f.Tables, "table", nil, "changes of these tables: SCHEMA.TABLE or TABLE, with * and ? "+
 		"as wildcards; can be repeated")
 	flags.StringArrayVar(&f.Kinds, "kind", nil, "these kinds of change, with commas between them: "+

@@ -18,8 +18,8 @@ func aroundFlags(cmd *cobra.Command) func(req *search.Request, asJSON bool) erro
 	flags := cmd.Flags()
 	around := flags.Bool("around", false, fmt.Sprintf("also show what the connection of each match did around it, "+
 		"and the command that undoes all of that (default with up to %d matches, unless --json)", search.FewMatches))
-	pause := flags.Duration("pause", search.DefaultPause, "the longest time between two commits of a connection "+
-		"that belong together; implies --around")
+	pause := cli.DurationFlag(flags, "pause", search.DefaultPause, "the longest time between two commits of a "+
+		"connection that belong together; implies --around")
 	return func(req *search.Request, asJSON bool) error {
 		switch {
 		case flags.Changed("pause") && flags.Changed("around") && !*around:

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf16"
 
 	"kingbus/cmd/kingbus/internal/cli"
@@ -95,6 +96,9 @@ func summaryText(s *search.Summary) string {
 		found = "1 transaction matches"
 	}
 	text := fmt.Sprintf("%s in %s of binlog, from %s to %s", found, config.FormatSize(s.Bytes), s.From, s.To)
+	if times := s.Times(time.RFC3339); times != "" {
+		text += " (" + times + ")"
+	}
 	if s.Next != nil {
 		text += fmt.Sprintf(". That is the limit: for older ones, add --before %s or --limit 0", s.Next)
 	}

@@ -104,6 +104,9 @@ func Open(ctx context.Context, cfg Config) (_ *undo.Undoer, err error) {
 		})
 		return t, err
 	}
+	if cfg.Node == nil {
+		s.Spell = b.spell
+	}
 	return &undo.Undoer{
 		Search: s, Define: b.define, Dir: os.TempDir(), Room: room, Origin: origin, SearchCommand: cfg.SearchCommand,
 	}, nil
@@ -116,6 +119,15 @@ type opened struct {
 	files    *series.Series // nil for an archive
 	identity stream.Source
 	warned   bool
+}
+
+// spell implements search.Searcher.Spell.
+func (b *opened) spell(ctx context.Context, name string) (names []lexer.TableName, err error) {
+	err = b.onServer(ctx, func(c *wire.Client) error {
+		names, err = schema.Spellings(ctx, c, name)
+		return err
+	})
+	return names, err
 }
 
 func (b *opened) openSeries(ctx context.Context) (err error) {
