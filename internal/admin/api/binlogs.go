@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/internal/storage/catalogue"
+	"kingbus/internal/storage/stream"
 )
 
 // The operations on the binlog and its readers.
@@ -83,7 +84,7 @@ type BinlogFile struct {
 	// last committed transaction.
 	Size uint64 `json:"size"`
 	// FirstEvent and LastEvent are the times of the oldest and the newest event, by the source's
-	// clock.
+	// clock. The older header that a file has after a change of the source counts as the end of the previous file.
 	FirstEvent time.Time `json:"first_event,omitzero"`
 	LastEvent  time.Time `json:"last_event,omitzero"`
 	// Ended is when the file ended, by kingbus's clock. Retention by age counts from this time.
@@ -103,10 +104,11 @@ func (st Status) BinlogFiles() []BinlogFile {
 		}
 		return t
 	}
+	var previous stream.Period
 	for i, f := range files {
-		out = append(out, BinlogFile{
-			f.Name, f.Size, at(int64(f.Created)), at(int64(f.Written)), at(f.Ended), i == len(files)-1, f.Archived,
-		})
+		p := stream.Period{Created: at(int64(f.Created)), Written: at(int64(f.Written)), Ended: at(f.Ended)}
+		first, last := p.Events(previous)
+		out, previous = append(out, BinlogFile{f.Name, f.Size, first, last, p.Ended, i == len(files)-1, f.Archived}), p
 	}
 	return out
 }

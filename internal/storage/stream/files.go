@@ -26,6 +26,21 @@ type File struct {
 	SourceName string `json:"-"`
 }
 
+// Period has the times of a binlog file, as in File. Each one may be zero.
+type Period struct{ Created, Written, Ended time.Time }
+
+// Events returns the times of the first and the last event that lists of files show. After a change of the source, a
+// file begins with the header of the new source's file, which can be much older. So no time is earlier than the last
+// event of the previous file. That event can have a wrong time, and so counts only up to the end of its file.
+func (p Period) Events(previous Period) (first, last time.Time) {
+	if p.Created.IsZero() {
+		return p.Created, p.Written
+	}
+	began := slices.MinFunc([]time.Time{previous.Written, previous.Ended}, time.Time.Compare)
+	return slices.MaxFunc([]time.Time{p.Created, began}, time.Time.Compare),
+		slices.MaxFunc([]time.Time{p.Written, began}, time.Time.Compare)
+}
+
 // Files lists binlog files, oldest first.
 type Files []File
 

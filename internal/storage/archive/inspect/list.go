@@ -38,7 +38,8 @@ type File struct {
 	// Size is that of the binlog file, and Stored that of its object. Both are in bytes.
 	Size   uint64 `json:"size"`
 	Stored uint64 `json:"stored,omitempty"`
-	// FirstEvent and LastEvent are the times of the oldest and the newest event, by the source's clock.
+	// FirstEvent and LastEvent are the times of the oldest and the newest event, by the source's clock. The older
+	// header that a file has after a change of the source counts as the end of the previous file.
 	FirstEvent time.Time `json:"first_event,omitzero"`
 	LastEvent  time.Time `json:"last_event,omitzero"`
 	// GTIDs are the transactions in the file.
@@ -69,14 +70,17 @@ func List(ctx context.Context, a *archive.Archive, files stream.Files) (Listing,
 	if err != nil {
 		return Listing{}, err
 	}
+	var previous stream.Period
 	for _, f := range archived {
+		p := stream.Period{Created: f.Created, Written: f.Written, Ended: f.Ended}
+		first, last := p.Events(previous)
+		previous = p
 		history := 0
 		if len(histories) > 0 {
 			history = histories.Of(f.Name)
 		}
 		out.Files = append(out.Files, File{
-			f.Name, f.Size, uint64(f.StoredSize), f.Created, f.Written, f.Added, !f.Open, f.Encryption != "", f.Object,
-			history,
+			f.Name, f.Size, uint64(f.StoredSize), first, last, f.Added, !f.Open, f.Encryption != "", f.Object, history,
 		})
 	}
 	return out, nil
