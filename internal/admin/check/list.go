@@ -296,7 +296,7 @@ func (f *findings) failover(c Cluster) {
 	}
 	if c.Facts.Replaced {
 		f.block(health.Finding{
-			ID: "replaced", Goals: failover, Command: "kingbus server rejoin OLD_SOURCE",
+			ID: "replaced", Goals: failover, Command: verdict.Rejoin(c.Facts.Former),
 			Text: c.Facts.LimitText(), Next: "first find out why it was lost. " + verdict.LimitAdvice,
 		})
 	}

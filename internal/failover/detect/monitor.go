@@ -260,6 +260,9 @@ func (m *Monitor) Facts() verdict.Facts {
 		Findings: m.surveys.knownFindings(), Accepted: now.Accepted,
 		WantsSkipping: values.SourceSyncs == variable.SyncsInnoDB, NoSkipping: seen.Syncs,
 	}
+	if last != nil && last.Failover && last.Step != roster.StepFailed {
+		f.Former = last.From
+	}
 	f.Promoting = f.Switching && last.Step != roster.StepUndo
 	f.Unanswered = m.unanswered(now.Last())
 	if link.Silent() || seen.Silent && link.Heard.IsZero() {
@@ -268,6 +271,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	if !managed {
 		return f
 	}
+	f.Source = source.Name
 	f.Waiting = m.waiting(now, st.Epoch, f.Linked)
 	f.Backlog, f.Detection = m.surveys.knownBacklog(st.Epoch), closedAfter
 	m.addStall(&f, now, values)

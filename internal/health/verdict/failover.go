@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"net"
 	"strings"
+
+	"kingbus/internal/base/input"
 )
 
 // Failover says whether kingbus replaces a lost source by itself.
@@ -66,8 +68,11 @@ func blocked(why, next string) Failover {
 // startSource returns the next step if only the source may have some confirmed commits.
 func startSource(f Facts) string {
 	return "start the source, which loses nothing. " + f.failover() + " replaces it without these commits, and " +
-		"`kingbus server rejoin NAME` saves them later"
+		"`" + Rejoin(f.Source) + "` saves them later"
 }
+
+// Rejoin returns the command that makes a former source a replica. name is "" if it is not known.
+func Rejoin(name string) string { return "kingbus server rejoin " + input.Shell(cmp.Or(name, "NAME")) }
 
 // noneReady follows the advice to fail over.
 const noneReady = ". No server is ready for that yet: `kingbus server list` shows what each one lacks"
@@ -158,7 +163,7 @@ func obstacle(f Facts) (why, next string) {
 			beforehand("change that at the source")
 	case f.Replaced:
 		return f.LimitText(),
-			beforehand("find out why, and run `kingbus server rejoin NAME` for the old source. " + LimitAdvice)
+			beforehand("find out why, and run `" + Rejoin(f.Former) + "` for the old source. " + LimitAdvice)
 	case f.Ending == EndShutdown && !f.AcceptLoss && f.Linked:
 		return unsettledShutdown, "wait until kingbus has read it"
 	case f.Ending == EndShutdown && !f.AcceptLoss:

@@ -67,6 +67,8 @@ type Facts struct {
 	// start, or "".
 	Managed   bool
 	Unguarded string
+	// Source is the name of the managed source, and Former that of the one before the last switch. Both may be "".
+	Source, Former string
 	// MariaDB means that semi-sync is no fence: see ExceptMariaCancel and ExceptMariaStop.
 	MariaDB bool
 	// Guarantee is nil if no leader has seen the semi-sync settings of this source.

@@ -191,3 +191,14 @@ func TestExceptionsDocumented(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceNamesTheServer(t *testing.T) {
+	for want, f := range map[string]Facts{
+		"rejoin db1`": {Managed: true, Linked: true, Replaced: true, Source: "db2", Former: "db1"},
+		"rejoin db2`": {Managed: true, Ending: EndShutdown, Source: "db2", Former: "db1"},
+	} {
+		if _, next := obstacle(f); !strings.Contains(next, want) {
+			t.Errorf("the advice lacks %q: %s", want, next)
+		}
+	}
+}
