@@ -160,6 +160,8 @@ type demo struct {
 	password string                // of all accounts
 	replicas []*mysqltest.Instance // without the source
 	console  string                // address of the console, logged in
+	// newConsole is the script that prints another such address.
+	newConsole string
 
 	// work has the goroutines that run kingbus, write, and measure. close ends it and waits for
 	// them.

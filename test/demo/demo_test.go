@@ -20,6 +20,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"kingbus/internal/admin/api"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/product"
@@ -119,7 +120,13 @@ func testDemo(t *testing.T, program string, nodes int) {
 			"db1 is back as a replica",
 		)
 	}
-	wanted = append(wanted, "See it in a browser: http://")
+	wanted = append(wanted, "See it in a browser: http://", "within a minute", d.newConsole)
+	if text, err := exec.Command(d.newConsole).CombinedOutput(); err != nil || !bytes.Contains(text, []byte("/#")) {
+		t.Errorf("%s: got %s (%v), want an address", d.newConsole, text, err)
+	}
+	if measured := *d.watch.lag.replicas.Load(); !slices.Equal(measured, d.watch.replicas) {
+		t.Errorf("the lag is measured at %v, but the replicas are %v", measured, d.watch.replicas)
+	}
 	for _, k := range d.nodes {
 		if strings.Contains(d.console, k.admin+"/") && nodes > 1 && strings.Contains(out.String(), "kill -9 "+k.name) &&
 			strings.Count(out.String(), " leads now, ") == 1 { // otherwise, another node led in between
@@ -151,12 +158,39 @@ func testDemo(t *testing.T, program string, nodes int) {
 	testClose(t, d)
 }
 
+// killSources kills the source several times, as people do with --seconds=0.
+func killSources(t *testing.T, d *demo, times int) {
+	observe := func(done func() error) func() error {
+		return func() error {
+			time.Sleep(redraw)
+			if err := d.cause(d.observe(d.work.ctx, "")); err != nil {
+				t.Fatal(err)
+			}
+			return done()
+		}
+	}
+	for range times {
+		wait.For(t, "the kill of the source", observe(func() error {
+			killed, err := d.killSource()
+			return cmp.Or(err, wait.That(killed, "%s", d.trouble()))
+		}))
+		wait.For(t, "the recovery", observe(func() error { return wait.That(d.trouble() == "", "%s", d.trouble()) }))
+	}
+}
+
 // TestSilentNode: a replica leaves a node that neither responds nor closes its connections. With MySQL's default
-// timeout, that takes longer than a test waits.
+// timeout, that takes longer than a test waits. Before that, the open-ended demo must have no problem. In the soak, it
+// must also survive two failovers.
 func TestSilentNode(t *testing.T) {
 	need.Servers(t)
 	t.Parallel()
 	d, _ := startDemo(t, Config{Kingbus: buildKingbus(t), Rate: 1, Writers: 1, Nodes: 3, Replicas: 1})
+	wait.For(t, "a status without problems", func() error {
+		time.Sleep(redraw)
+		st, err := api.OpGetTopology.Call(t.Context(), d.nodes[0].client())
+		return cmp.Or(err, wait.That(len(st.Problems) == 0, "it has %+v", st.Problems))
+	})
+	killSources(t, d, need.More(t, 0, 2))
 	connected := func(not string) (node string) {
 		wait.For(t, "a connection of the replica", func() error {
 			r, err := d.watch.askReplica(t.Context(), d.watch.replicas[0])

@@ -217,8 +217,12 @@ func (k *kingbus) awaitReady(ctx context.Context) error {
 func (k *kingbus) status(ctx context.Context) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+	return api.OpGetStatus.Call(ctx, k.client())
+}
+
+func (k *kingbus) client() *api.Client {
 	token, _ := keys.ReadToken(filepath.Join(k.data, "keys", keys.TokenFile)) // the first start creates the file
-	return api.OpGetStatus.Call(ctx, api.NewClient(api.Config{URL: "http://" + k.admin, Token: token}))
+	return api.NewClient(api.Config{URL: "http://" + k.admin, Token: token})
 }
 
 // memory returns the anonymous memory of the process in bytes, or 0 if it is not known.

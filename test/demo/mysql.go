@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/launch"
 	"kingbus/test/kit/mysqltest"
 )
 
 // serverArgs returns the options of source and replicas. Binlog files are small, so that the demo
-// shows some rotations. In a long demo they expire, so that it does not fill the disk. kingbus warns
-// of that.
+// shows some rotations. In a long demo they expire, so that it does not fill the disk.
 func serverArgs(duration time.Duration) []string {
 	args := []string{
 		"--gtid-mode=ON",
@@ -24,11 +24,13 @@ func serverArgs(duration time.Duration) []string {
 		"--plugin-load-add=semisync_source.so",
 		"--innodb-doublewrite=ON", // kill -9 can tear a page, and the server must start again
 	}
-	if duration == 0 || duration > 5*time.Minute {
+	if isLong(duration) {
 		args = append(args, "--binlog-expire-logs-seconds=300")
 	}
 	return args
 }
+
+func isLong(duration time.Duration) bool { return duration == 0 || duration > 5*time.Minute }
 
 // semiSyncArgs returns the options with which the source confirms a commit only after a majority of
 // the nodes has it.
@@ -86,7 +88,13 @@ func (d *demo) manageServers(ctx context.Context) error {
 			return err
 		}
 	}
-	return d.nodes[0].command(ctx, "config", "set", "kingbus_failover=auto", "kingbus_rejoin=rewind")
+	if isLong(d.cfg.Duration) { // the short expiry is intended
+		if err := d.nodes[0].command(ctx, "finding", "accept", "binlog_expire_logs_seconds"); err != nil {
+			return err
+		}
+	}
+	return d.nodes[0].command(ctx, "config", "set", "kingbus_failover=auto", "kingbus_rejoin=rewind",
+		fmt.Sprintf("kingbus_failover_limit=%d", variable.MaxFailoverLimit)) // people kill the source again and again
 }
 
 // startReplica makes a replica follow kingbus, as it would follow MySQL. It gets the list of all
@@ -144,12 +152,11 @@ func (d *demo) writeScripts(ctx context.Context) error {
 	}
 	password := fmt.Sprintf("MYSQL_PWD=%s; export MYSQL_PWD\n", d.password)
 	for _, k := range d.nodes {
-		if err := d.folder.script(
-			k.name+"-status",
-			"",
-			[]string{d.cfg.Kingbus, "status", "--admin-listen", k.admin, "--data-dir", k.data},
-		); err != nil {
-			return err
+		for _, command := range []string{"status", "console"} {
+			words := []string{d.cfg.Kingbus, command, "--admin-listen", k.admin, "--data-dir", k.data}
+			if err := d.folder.script(k.name+"-"+command, "", words); err != nil {
+				return err
+			}
 		}
 		host, port, err := net.SplitHostPort(k.mysql)
 		if err != nil {

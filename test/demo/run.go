@@ -18,11 +18,13 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	// The demo kills the leader, and the sessions of a console end with their node.
 	first := d.watch.now()
-	out, err := d.nodes[(first.leader()+1)%len(d.nodes)].output(ctx, "console")
+	shown := d.nodes[(first.leader()+1)%len(d.nodes)]
+	out, err := shown.output(ctx, "console")
 	if err != nil {
 		return d.cause(err)
 	}
 	d.console, _, _ = strings.Cut(out, "\n")
+	d.newConsole = d.folder.File(shown.name + "-console")
 	d.view.clear()
 	d.printHeader()
 	d.view.begin()

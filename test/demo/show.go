@@ -39,8 +39,14 @@ func (d *demo) tell(b *strings.Builder) {
 		fmt.Fprintf(b, "The demo kills %s.\n", strings.Join(victims, ", and then "))
 	}
 	fmt.Fprintf(b, "After %v, it undoes a DELETE without WHERE, and compares all servers.\n", d.cfg.Duration)
+	d.showConsole(b)
+}
+
+// showConsole writes how to open the console.
+func (d *demo) showConsole(b *strings.Builder) {
 	if d.console != "" {
 		fmt.Fprintf(b, "See it in a browser: %s\n", d.console)
+		fmt.Fprintf(b, "That address works once, within a minute. This prints a new one:\n  %s\n", d.newConsole)
 	}
 }
 
@@ -54,9 +60,8 @@ func (d *demo) suggest(b *strings.Builder) {
 	for _, inst := range d.replicas {
 		server(inst.Name, inst.Addr(), "MySQL, a replica")
 	}
-	if d.console != "" {
-		fmt.Fprintf(b, "\nSee it in a browser: %s\n", d.console)
-	}
+	b.WriteString("\n")
+	d.showConsole(b)
 	fmt.Fprintf(b, "\nCtrl-C ends the demo. Try in another terminal:\n  cd %s\n", d.folder.Path)
 	try := func(command, what string) { fmt.Fprintf(b, "  %-38s %s\n", command, what) }
 	first := d.nodes[0]

@@ -121,6 +121,7 @@ func newWatcher(ctx context.Context, d *demo) (*watcher, error) {
 		}
 		w.replicas = append(w.replicas, serverSession{s, inst.Name})
 	}
+	w.lag.measureAt(w.replicas)
 	return w, nil
 }
 
@@ -144,6 +145,7 @@ func (w *watcher) promote(i int) {
 	_ = w.source.Close()
 	w.source = w.replicas[i]
 	w.replicas = slices.Delete(w.replicas, i, i+1)
+	w.lag.measureAt(w.replicas)
 	s := w.now()
 	s.source = sourceSample{name: w.source.name, set: s.replicas[i].set}
 	s.replicas = slices.Delete(slices.Clone(s.replicas), i, i+1)
@@ -157,6 +159,7 @@ func (w *watcher) add(ctx context.Context, inst *mysqltest.Instance) error {
 		return err
 	}
 	w.replicas = append(w.replicas, serverSession{session, inst.Name})
+	w.lag.measureAt(w.replicas)
 	r, err := w.askReplica(ctx, w.replicas[len(w.replicas)-1])
 	for i := range w.history {
 		w.history[i].replicas = append(slices.Clone(w.history[i].replicas), r)

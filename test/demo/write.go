@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/test/kit/mysqltest"
@@ -197,7 +198,12 @@ type lag struct {
 	sent  time.Time // start of the beat that is on its way; zero if there is none
 	last  time.Duration
 	worst time.Duration
+	// replicas are the present ones. They change with each failover.
+	replicas atomic.Pointer[[]serverSession]
 }
+
+// measureAt sets the replicas for the next beats.
+func (l *lag) measureAt(replicas []serverSession) { l.replicas.Store(new(slices.Clone(replicas))) }
 
 // now returns the current lag and the worst. While a beat is on its way the lag is at least its
 // age.
@@ -230,71 +236,33 @@ func (l *lag) end() {
 // the replicas until the number arrives at all of them. One of them may become the source
 // meanwhile.
 func (d *demo) startBeats(ctx, until context.Context) error {
-	var replicas []*mysqltest.Session
-	closeReplicas := func() {
-		for _, s := range replicas {
-			_ = s.Close()
-		}
-	}
-	for _, inst := range d.replicas {
-		s, err := inst.Session(ctx)
-		if err != nil {
-			closeReplicas()
-			return err
-		}
-		replicas = append(replicas, s)
-	}
 	beat := 0
-	err := d.startWriter(ctx, until, beatEvery, func(ctx context.Context, app *application) error {
+	return d.startWriter(ctx, until, beatEvery, func(ctx context.Context, app *application) error {
 		beat++
-		if err := app.change(
-			ctx,
-			fmt.Sprintf("UPDATE shop.heartbeat SET beat = %d, written = NOW(6)", beat),
-		); err != nil {
+		err := app.change(ctx, fmt.Sprintf("UPDATE shop.heartbeat SET beat = %d, written = NOW(6)", beat))
+		if err != nil {
 			return err
 		}
 		d.watch.lag.begin()
 		defer d.watch.lag.end()
-		for _, s := range replicas {
-			if err := awaitBeat(ctx, until, s, beat); err != nil {
-				return fmt.Errorf("measuring the lag: %w", err)
-			}
+		for _, s := range *d.watch.lag.replicas.Load() {
+			awaitBeat(ctx, until, s.Session, beat)
 		}
 		return nil
 	})
-	if err != nil {
-		closeReplicas()
-		return err
-	}
-	d.goWrite(func() error {
-		<-until.Done()
-		closeReplicas()
-		return nil
-	})
-	return nil
 }
 
-// awaitBeat returns once the replica has a beat, or when until ends.
-func awaitBeat(ctx, until context.Context, replica *mysqltest.Session, beat int) error {
+// awaitBeat returns once the replica has a beat, or when until ends. It also returns if the replica does not answer:
+// that server may have become the source and been killed, and otherwise the next sample reports it.
+func awaitBeat(ctx, until context.Context, replica *mysqltest.Session, beat int) {
 	for {
-		rows, err := replica.Query(ctx, "SELECT beat FROM shop.heartbeat")
-		if until.Err() != nil {
-			return nil
-		}
+		rows, err := replica.Query(ctx, fmt.Sprintf("SELECT 1 FROM shop.heartbeat WHERE beat >= %d", beat))
 		var refused *mysqltest.SQLError
 		if errors.As(err, &refused) && (refused.Code == 1146 || refused.Code == 1049) {
-			rows, err = nil, nil // the table has not arrived yet
+			err = nil // the table has not arrived yet
 		}
-		if err != nil {
-			return err
-		}
-		if len(rows) == 1 {
-			if seen, err := strconv.Atoi(rows[0][0]); err != nil || seen >= beat {
-				return err
-			}
-		}
-		if !pause(until, pollEvery) {
-			return nil
+		if err != nil || len(rows) > 0 || !pause(until, pollEvery) {
+			return
 		}
 	}
 }
