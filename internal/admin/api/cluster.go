@@ -156,7 +156,7 @@ func EventFilter(q url.Values) (f journal.Filter, err error) {
 		}
 	}
 	for name := range strings.FieldsFuncSeq(strings.Join(q["kind"], ","), func(r rune) bool { return r == ',' }) {
-		name = strings.ReplaceAll(strings.TrimSpace(name), "-", "_")
+		name = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(name)), "-", "_")
 		if !slices.ContainsFunc(journal.Kinds(), func(k journal.Kind) bool { return k.Is(name) }) {
 			var kinds []string
 			for _, k := range journal.Kinds() {

@@ -70,8 +70,12 @@ func (c *Console) look(ctx context.Context, text string) (binlog.Position, error
 		place, err := c.api.Find(ctx, stream.Target{Time: when})
 		return place.Position, err
 	}
-	if at, err := binlog.ParsePosition(text); err == nil {
+	if at, err := binlog.ParsePosition(text); err == nil && binlog.ValidName(at.File) == nil {
 		return scan.Boundary(ctx, c.api, at)
+	}
+	dated := c.api.Status().Now.UTC().Format(time.DateOnly) + " " + text
+	if _, err := input.Time(dated, time.UTC); err == nil && strings.Contains(text, ":") {
+		return binlog.Position{}, admin.NewError(api.CodeBadRequest, "this time has no date", "write it like "+dated)
 	}
 	return binlog.Position{}, admin.NewError(
 		api.CodeBadRequest, "this is neither a time, nor a GTID, nor a position",

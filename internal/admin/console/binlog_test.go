@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"time"
 
 	"kingbus/internal/admin"
 	"kingbus/internal/mysql/binlog"
@@ -74,6 +75,23 @@ func TestFind(t *testing.T) {
 			t.Errorf("%s is not taken for a %s: %d, %v", text, want, w.Code, is)
 		}
 	}
+	for text, want := range map[string]string{"12:22:55": "write it like 1970-01-01 12:22:55", "db:3306": "neither"} {
+		wantTexts(t, get(s, "/console/binlog?find="+text).Body.String(), want)
+	}
+}
+
+// TestFileTimes: the header that a new source wrote long ago is not the first event of its file.
+func TestFileTimes(t *testing.T) {
+	st, now := sample(), time.Unix(2000, 0)
+	st.Stream.Files = []stream.File{
+		{Name: "b.000001", Size: 1, Created: 60, Written: 600, Ended: 603},
+		{Name: "b.000002", Size: 2, Created: 1, Written: 90000, Ended: 720}, // its last event has a wrong time
+		{Name: "b.000003", Size: 3, Created: 720, Written: 780, Ended: 783},
+		{Name: "b.000004", Size: 4, Created: 2, Written: 2},
+	}
+	const day = " 1970-01-01 00:"
+	wantTexts(t, get(newConsole(t, st, &now), "/console/binlog").Body.String(), "1 B"+day+"01:00"+day+"10:00",
+		"2 B"+day+"10:00", "3 B"+day+"12:00"+day+"13:00", "4 B"+day+"13:00"+day+"13:00")
 }
 
 // inMemory is a binlog with recorded files.

@@ -65,6 +65,7 @@ func TestEventsPages(t *testing.T) {
 	}
 	look(t, s, "events?kind=failover", "1 of 1", "Loss: nothing Advice at that time: rejoin `"+tagged,
 		"events --kind failover")
+	look(t, s, "events?kind=Failover", "1 of 1")
 	look(t, s, "events?since=1m", "1 of 1", "kingbus events --since 1m")
 	for _, name := range []string{"kind", "since", "before"} {
 		look(t, s, "events?"+name+"="+tagged, name+": ", "-No events")

@@ -118,7 +118,11 @@ func (t topology) answers() []answer {
 	} else if code == verdict.RestorableBackups {
 		restorable.Level = good
 	}
-	return []answer{loss, failover, last, restorable}
+	all := []answer{loss, failover, last, restorable}
+	if source := join(t.Source.Name, t.Source.Address); source != "" {
+		all = slices.Insert(all, 0, answer{Question: "Source", Text: source})
+	}
+	return all
 }
 
 // cause is a problem that nothing else explains.

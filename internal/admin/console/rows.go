@@ -21,6 +21,8 @@ type rowsTable struct {
 	Inexact []string
 	// Linked is true if a line has a History.
 	Linked bool
+	// Cut is true if a changed value lacks its end.
+	Cut bool
 
 	name lexer.TableName
 	key  []int
@@ -51,7 +53,36 @@ func (t *rowsTable) add(row viewer.Row) {
 	default:
 		t.addLine("before", row.Before, row.Changed)
 		t.addLine("after", row.After, row.Changed)
+		before, after := t.Lines[len(t.Lines)-2].Cells, t.Lines[len(t.Lines)-1].Cells
+		for _, i := range row.Changed {
+			before[i].Text, after[i].Text = fromChange(before[i].Text, after[i].Text)
+			t.Cut = t.Cut || before[i].Cut || after[i].Cut
+		}
 	}
+}
+
+// How many characters of a value are shown unless it has changed, and how many before the change of a longer one.
+const shownLength, changeContext = 500, 40
+
+// Shown returns the text on the page.
+func (c cell) Shown() string {
+	if c.Changed {
+		return c.Text
+	}
+	return short(shownLength, c.Text)
+}
+
+// fromChange shortens the common beginning of two long texts, so that their first difference is in sight.
+func fromChange(before, after string) (string, string) {
+	a, b, same := []rune(before), []rune(after), 0
+	for same < min(len(a), len(b)) && a[same] == b[same] {
+		same++
+	}
+	if before == after || max(len(a), len(b)) <= shownLength || same <= 3*changeContext {
+		return before, after
+	}
+	head := string(a[:changeContext]) + " […] "
+	return head + string(a[same-changeContext:]), head + string(b[same-changeContext:])
 }
 
 func (t *rowsTable) addLine(label string, values []viewer.Value, changed []int) {

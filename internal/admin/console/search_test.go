@@ -323,9 +323,10 @@ func TestSearchAroundLinks(t *testing.T) {
 		}
 	}
 	links := all(regexp.MustCompile(`href="(/console/search\?[^"]*)"`), page)
-	if len(links) != 3 || strings.Contains(page, "--connection") || strings.Contains(page, "--pause") {
+	if len(links) != 4 || links[0] != links[2] || strings.Contains(page, "--connection") || strings.Contains(page, "--pause") {
 		t.Fatalf("the page has the links %q, or flags:\n%s", links, page)
 	}
+	links = links[1:] // the list of the transactions is the search for their span
 	follow := func(link string) search.Request {
 		get(s, html.UnescapeString(link))
 		return asked
@@ -339,6 +340,37 @@ func TestSearchAroundLinks(t *testing.T) {
 	}
 	if r := follow(links[2]); len(r.Connections) != 1 || len(r.Tables) != 0 || r.SinceSecondsAgo == nil {
 		t.Errorf("the link for the connection asks for %+v", r)
+	}
+}
+
+// TestSearchTypedForms: a date in Until includes that day, and the page says what it has searched.
+func TestSearchTypedForms(t *testing.T) {
+	var asked search.Request
+	day := time.Date(2026, 1, 31, 0, 0, 0, 0, time.UTC)
+	s := returning(t, &asked, new(time.Now()), nil,
+		search.Line{Done: &search.Summary{Since: day, Until: day.Add(time.Hour)}})
+	page := get(s, "/console/search?since=2026-01-31&until=2026-01-31&pause=5+seconds&table=a.b,&connection=7,")
+	wantTexts(t, page.Body.String(), "Searched from 2026-01-31 00:00:00 to 2026-01-31 01:00:00 UTC")
+	if !asked.Since.Equal(day) || !asked.Until.Equal(day.Add(24*time.Hour)) || asked.PauseSeconds != 5 {
+		t.Errorf("%+v", asked)
+	}
+}
+
+// TestLateChange: a change is in sight wherever it is in a value, or the page says how to see it.
+func TestLateChange(t *testing.T) {
+	long := strings.Repeat("ä", 900)
+	for want, values := range map[string][2]search.Value{
+		" […] " + long[:2*changeContext] + "new ": {{Text: long + "old"}, {Text: long + "new"}},
+		"b" + long + "new":                        {{Text: "a" + long + "old"}, {Text: "b" + long + "new"}},
+		"prints whole values":                     {{Text: long, Cut: true}, {Text: long, Cut: true}},
+	} {
+		s := returning(t, new(search.Request), new(time.Time), nil, search.Line{Match: &search.Match{
+			Tables: []search.Table{{
+				Updated: 1, Columns: []string{"c"},
+				Rows: []search.Row{{Before: values[:1], After: values[1:], Changed: []int{0}}},
+			}},
+		}})
+		wantTexts(t, get(s, "/console/search?table=t").Body.String(), want)
 	}
 }
 

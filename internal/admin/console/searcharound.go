@@ -12,12 +12,14 @@ import (
 // longerPause is the factor by which a link raises the pause.
 const longerPause = 5
 
-// burstView is what a connection did around a match. Command undoes it, or is "".
+// burstView is what a connection did around a match. Command undoes it, and List is the address of a search for
+// its transactions. Both may be "".
 type burstView struct {
 	*search.Burst
 	Summary  linkedText
 	Warnings []linkedText
 	Command  string
+	List     string
 }
 
 // linkedText is a sentence with at most one link.
@@ -27,6 +29,9 @@ func (p *searchPage) newBurstView(b *search.Burst) burstView {
 	v := burstView{Burst: b, Summary: p.form.linked(b, b.Heading(time.DateTime+" UTC"))}
 	for _, s := range b.Caveats() {
 		v.Warnings = append(v.Warnings, p.form.linked(b, s))
+	}
+	if b.Count > 1 {
+		v.List = p.form.linked(b, search.Sentence{Hint: search.HintSpan}).Address
 	}
 	if args := b.Undo(); args != nil {
 		v.Command = p.command(slices.Concat([]string{"undo"}, args, []string{"--out", search.UndoFile(args[0])})...)

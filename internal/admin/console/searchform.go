@@ -75,8 +75,8 @@ func (f searchForm) request(now time.Time) (search.Request, error) {
 	req.Limit = int(p.number("limit", pageMatches, 1, pageMatches))
 	req.MinRows = p.number("min-rows", 0, 0, 1e15)
 	passed := float64(present - min(present, p.number("asked", present, 0, 1e15)))
-	req.Since, req.SinceSecondsAgo = p.time("since", passed)
-	req.Until, req.UntilSecondsAgo = p.time("until", passed)
+	req.Since, req.SinceSecondsAgo = p.time("since", input.ParseMoment, passed)
+	req.Until, req.UntilSecondsAgo = p.time("until", input.ParseUntil, passed)
 	if f.Has("connection") {
 		var err error
 		if req.Connections, err = search.ParseConnections([]string{f.Get("connection")}); err != nil {
@@ -87,7 +87,7 @@ func (f searchForm) request(now time.Time) (search.Request, error) {
 		req.Around = search.AroundAll
 	}
 	if f.Has("pause") {
-		pause, err := time.ParseDuration(f.Get("pause"))
+		pause, err := input.Duration(f.Get("pause"))
 		req.PauseSeconds = pause.Seconds()
 		if err != nil || pause == 0 {
 			p.fail("pause", fmt.Errorf("%.40q is no duration like 5s", f.Get("pause")))
@@ -155,11 +155,13 @@ func (p *fieldParser) number(name string, otherwise, least, most uint64) uint64 
 
 // time returns a time or an age. An age grows by the seconds that have passed since the first page, so
 // that all pages have the same range.
-func (p *fieldParser) time(name string, passed float64) (at time.Time, secondsAgo *float64) {
+func (p *fieldParser) time(
+	name string, parse func(string, *time.Location) (input.Moment, error), passed float64,
+) (at time.Time, secondsAgo *float64) {
 	if !p.form.Has(name) {
 		return at, nil
 	}
-	moment, err := input.ParseMoment(p.form.Get(name), time.UTC)
+	moment, err := parse(p.form.Get(name), time.UTC)
 	p.fail(name, err)
 	if moment.At.IsZero() {
 		return at, new(moment.Ago.Seconds() + passed)

@@ -23,6 +23,8 @@ type transactionView struct {
 	Undo, Restore string
 	// Named is the address of a search that shows the rows with the names of their columns, or "".
 	Named string
+	// Related is the address of a search that shows what its connection did around it, or "".
+	Related string
 }
 
 // section shows an event, or a run of rows events that do the same to one table.
@@ -82,6 +84,11 @@ func (c *Console) Transaction(w http.ResponseWriter, r *http.Request) error {
 			"before": {out.End.String()},
 			"limit":  {"1"},
 			"rows":   {"500"},
+		}.Encode()
+	}
+	if len(t.Tables) > 0 && t.Outcome == "" && out.End.File != "" { // so it is the first match
+		page.Related = searchPath + "?" + url.Values{
+			"before": {out.End.String()}, "limit": {"1"}, "around": {"1"},
 		}.Encode()
 	}
 	v.Node, v.Page = c.api.Status().Cluster.Name, page

@@ -66,7 +66,8 @@ func TestConsole(t *testing.T) {
 		watched, other = other, watched
 	}
 	b.console(watched)
-	b.banner("good", "Applications can write", "nothing is lost", "manual, to db2", "from the archive", "✓ leader",
+	b.banner("good", "Applications can write", "Source db1 · ", "nothing is lost", "manual, to db2",
+		"from the archive", "✓ leader",
 		"db1\n✓ connected", "db2\n✓ can take over\napply lag 0 s · reads from n2", "retention: 14 days")
 	if *consolePicture != "" {
 		takePicture(b, c, dir, one)
@@ -92,6 +93,7 @@ func TestConsole(t *testing.T) {
 	b.open(home)
 	b.run(`document.getElementById("logout").click(), ""`)
 	b.await("Log in")
+	b.check("a logout needs no explanation", `!document.body.innerText.includes("has ended")`)
 	b.console(watched)
 
 	showCrowd(b, other, two, secret)

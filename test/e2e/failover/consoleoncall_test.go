@@ -85,7 +85,8 @@ func stayConnected(ctx context.Context, address string) {
 	}
 }
 
-// showBackups looks at a backup whose test has failed, and runs a command of the page. The soak adds a real backup.
+// showBackups looks at backups whose tests have passed and failed, and runs a command of the page. The soak adds a
+// real backup.
 func showBackups(b *browser, archive string, source *mysqltest.Instance, secret string) {
 	t := b.t
 	run := func(args ...string) string {
@@ -109,15 +110,18 @@ func showBackups(b *browser, archive string, source *mysqltest.Instance, secret 
 		run(append([]string{"backup", "test"}, flags...)...)
 		texts = []string{"✓ test passed · restores from", "tables equal"}
 	}
-	id := storeFailedBackup(t, archive)
-	b.visit("backups", append(texts, id+" ! test FAILED", "FAILED: "+evil, "kingbus backup test --backup ")...)
+	passed, id := storeBackup(t, archive, ""), storeBackup(t, archive, evil)
+	texts = append(texts, passed+" ✓ test passed · restores from", id+" ! test FAILED", "FAILED: "+evil)
+	b.visit("backups", texts...)
+	b.run(`document.querySelectorAll("details").forEach((box) => { box.open = true; }), ""`)
+	b.await("3 of 3 tables equal", "kingbus backup test --backup "+passed, "kingbus restore into DIR")
 	b.examine("5-backups")
 	list := b.run(`[...document.querySelectorAll(".command code")].pop().textContent`)
 	rig.Wants(t, run(strings.Fields(strings.ReplaceAll(list, "'", ""))[1:]...), id)
 }
 
-// storeFailedBackup stores an empty directory as a backup with a failed test, and returns its ID.
-func storeFailedBackup(t *testing.T, archive string) string {
+// storeBackup stores an empty directory as a backup with a test, and returns its ID. Without a failure, it has passed.
+func storeBackup(t *testing.T, archive, failure string) string {
 	a, _, err := node.OpenArchive(t.Context(), config.Archive{URL: archive}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -133,7 +137,9 @@ func storeFailedBackup(t *testing.T, archive string) string {
 		Server: backups.Server{Name: evil},
 	}, backups.Details{}, nil)
 	if err == nil {
-		err = backups.New(a).PutResult(t.Context(), backups.Result{Backup: m.ID, Ended: m.Ended, Failure: evil})
+		err = backups.New(a).PutResult(t.Context(), backups.Result{
+			Backup: m.ID, Restored: m.ID, Ended: m.Ended, Failure: failure, Tables: 3, Equal: 3,
+		})
 	}
 	if err != nil {
 		t.Fatal(err)

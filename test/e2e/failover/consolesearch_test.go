@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 
@@ -43,9 +44,11 @@ func TestConsoleSearch(t *testing.T) {
 			b.console(n)
 			findDelete(b, string(flavour))
 			findOthers(b, string(flavour))
+			findClick(b, string(flavour))
 			if flavour.MariaDB() {
 				findInMariaDB(b)
 			}
+			showRestart(b, n)
 		})
 	}
 }
@@ -58,6 +61,9 @@ func mistakes(mariaDB bool) []string {
 			customer VARCHAR(40) CHARACTER SET latin1, state ENUM('new', 'paid'), total DECIMAL(8, 2), note TEXT);
 			CREATE TABLE old (id INT PRIMARY KEY, e ENUM('a')); INSERT INTO old VALUES (7, 'a');
 			ALTER TABLE old DROP e`,
+		`CREATE TABLE shop.Posts (id INT PRIMARY KEY, body TEXT)`,
+		`INSERT INTO shop.Posts VALUES (1, CONCAT(REPEAT('word ', 200), 'draft'));
+			UPDATE shop.Posts SET body = REPLACE(body, 'draft', 'final')`,
 		`SET NAMES utf8mb4; INSERT INTO shop.orders SELECT 1 + a.n + 10 * b.n + 100 * c.n, 'Jörg', 'new', 19.9, NULL
 			FROM ` + digits + ` a, ` + digits + ` b, ` + digits + ` c`,
 		`UPDATE shop.orders SET state = 'paid', note = '` + evil + `' WHERE id = 42`,
@@ -122,6 +128,44 @@ func findOthers(b *browser, flavour string) {
 	b.follow("Older transactions")
 	b.await("+1000 inserted", "CREATE TABLE orders")
 	b.check("the second page repeats nothing", `!document.body.textContent.includes("updated")`)
+}
+
+// findClick goes from a change at the end of a long value to its click, and back.
+func findClick(b *browser, flavour string) {
+	b.search("table", "shop.posts", "since", "now")
+	b.await("No transaction matches", "Searched from ")
+	b.check("the table exists in another case", `!document.body.innerText.includes("no table")`)
+	b.do(chromedp.EmulateViewport(375, 600))
+	b.search("table", "shop.posts,", "kind", "update", "until", time.Now().UTC().Format(time.DateOnly))
+	b.await("1 transaction matches", "Searched from ")
+	b.check("a phone shows the match", `document.querySelector(".event").getBoundingClientRect().top < 500`)
+	b.click(`document.querySelector("#results .event h2 a")`)
+	b.await("[…] word", "word draft", "word final")
+	b.examine("15-long-value-" + flavour)
+	b.follow("Related transactions of the same click")
+	b.await("shop.Posts ~1 updated", "Related to ")
+	b.examine("16-click-" + flavour)
+	// On a busy machine, a pause can lie between the two commits.
+	b.open(b.run("location.href") + "&pause=10+minutes")
+	b.follow("List these transactions")
+	b.await("shop.Posts ~1 updated", "shop.Posts +1 inserted")
+}
+
+// showRestart restarts the node of an open page.
+func showRestart(b *browser, n *rig.Node) {
+	b.follow("Overview")
+	n.Kill()
+	b.await("This node has not answered since", "you have to log in again")
+	b.run(`document.getElementById("logout").click(), ""`)
+	b.await("has not confirmed the logout")
+	b.examine("17-node-down")
+	b.do(chromedp.EmulateViewport(375, 400))
+	b.check("the warning stays in sight",
+		`(scrollTo(0, 600), scrollY > 0 && document.getElementById("offline").getBoundingClientRect().top >= 0)`)
+	n.Start()
+	b.await("Your session has ended", "when the node restarts")
+	b.examine("18-session-ended")
+	b.console(n)
 }
 
 // findInMariaDB looks at old temporal types with and without a definition, and

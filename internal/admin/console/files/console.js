@@ -37,9 +37,20 @@ byId("login")?.addEventListener("submit", (e) => {
 });
 
 byId("logout")?.addEventListener("click", async () => {
-	await fetch("/api/v1/console/session", { method: "DELETE", headers: json });
-	location.reload();
+	const request = { method: "DELETE", headers: json, signal: AbortSignal.timeout(5000) };
+	const answer = await fetch("/api/v1/console/session", request).catch(() => null);
+	if (answer?.ok) {
+		sessionStorage.removeItem("session");
+		return location.reload();
+	}
+	byId("failed").textContent = "The node has not confirmed the logout, so your session may still be open. " +
+		"Try again later. A restart of the node also ends the session.";
+	byId("failed").hidden = false;
 });
+
+// A node forgets its sessions when it stops, so only the tab knows that it had one.
+if (byId("logout")) sessionStorage.setItem("session", "1");
+if (byId("ended")) byId("ended").hidden = !sessionStorage.getItem("session");
 
 document.addEventListener("click", async (e) => {
 	if (!e.target.matches(".copy")) return;
@@ -113,7 +124,8 @@ function showOld(part, heard) {
 	const offline = byId("offline");
 	if (!offline.hidden) return;
 	offline.textContent = "This node has not answered since " + new Date(heard).toISOString().slice(11, 19) +
-		" UTC. The state below is out of date. Wait, or open the console of another node.";
+		" UTC. The state below is out of date. Wait, or open the console of another node. " +
+		"If this node restarts, you have to log in again.";
 	offline.hidden = false;
 	part.className = "old";
 }
@@ -181,6 +193,11 @@ function live() {
 
 // A search reads the transactions around its matches last, but people expect them beside each match.
 for (const box of document.querySelectorAll(".around")) byId(box.dataset.match)?.after(box);
+
+// On a small screen, the form hides the results.
+if (location.search && !location.hash && scrollY === 0 && byId("results")?.offsetTop > 0.8 * innerHeight) {
+	byId("results").scrollIntoView();
+}
 
 if (byId("live")) live();
 if (byId("latency")) refresh();
