@@ -189,6 +189,7 @@ func settings() []Record {
 		{Setting, LoopbackKey, 9, nil, "`true` if `loopback-clients=auto` means `avoid`, as in a new cluster"},
 		{Setting, PermissionsKey, Permissions, nil, "the [open defaults](../security.md#after-an-upgrade) that stay"},
 		{Setting, "server-key/", 7, nil, "the fingerprints of a server's present and next TLS key, by `HOST:PORT`"},
+		{Setting, ServerSettingsKey, ServerSettings, nil, "the variables that the snapshots of each server need"},
 		{Setting, CAFilesKey, CAFiles, nil, "where the machines of the servers have the cluster's CA"},
 		{Setting, AuthoritiesKey, 12, nil, "the CAs of the site that may renew the pinned keys of servers"},
 		{Setting, ExpectedKey, 12, nil, "what applications may have verified at the source, for the next one"},

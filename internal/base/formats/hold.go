@@ -33,6 +33,7 @@ func Waiting(format uint16) (out []string) {
 		{Drifts, "the lasting record of a failed backup test, and the preference for backups of known servers"},
 		{Differences, "the record of `kingbus server compare`, and the finding about different rows"},
 		{ArchivedNodes, "the settings of the nodes in the archive, for `kingbus recover --init`"},
+		{ServerSettings, "the settings of the servers in the archive, for their snapshots"},
 		{FinalArchive, "the record of `kingbus server leave` that the archive ends on purpose"},
 	} {
 		if feature.since > format {

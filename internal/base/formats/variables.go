@@ -7,6 +7,13 @@ const VariablesKey = "variables"
 // failover-accept-loss=after-crash.
 const AfterCrash = 12
 
+// ServerSettingsKey is the setting with the syncs of each managed server, and with its variables that affect the stored
+// data. The archive has a copy, for snapshots.
+const ServerSettingsKey = "server-settings"
+
+// ServerSettings is the data format of ServerSettingsKey. An older leader would not keep it up to date.
+const ServerSettings = 12
+
 // SourceValuesKey is the setting with those variables of the source that a failover gives to the new one.
 const SourceValuesKey = "source-values"
 

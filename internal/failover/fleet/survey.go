@@ -36,6 +36,7 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 	r.judgeAll(ctx, list)
 	r.markFiltered(ctx, list)
 	f.Syncs().noteAllRelaxed(ctx, r, list)
+	f.noteSettings(ctx, list)
 	stamping, cancel := context.WithTimeout(ctx, CheckTime)
 	_ = f.Store.StampWrong(stamping)
 	cancel()

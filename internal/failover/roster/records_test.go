@@ -47,6 +47,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[string](t, formats.Setting, EmergencyKey)
 	formattest.Check[storedFailovers](t, formats.Setting, failoversKey)
 	formattest.Check[int64](t, formats.Setting, DelayPrefix)
+	formattest.Check[[]ServerSettings](t, formats.Setting, formats.ServerSettingsKey)
 	formattest.Check[Heard](t, formats.Setting, HeardKey)
 	formattest.Check[SourceValues](t, formats.Setting, ValuesKey)
 	formattest.Check[[]health.Lack](t, formats.Setting, formats.LacksKey)

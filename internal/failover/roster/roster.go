@@ -95,6 +95,7 @@ func Read(settings meta.Settings) *Roster {
 	for _, x := range reasons {
 		x.read(r)
 	}
+	serverSettings.read(r)
 	for key, value := range settings.Values {
 		entry, name := splitKey(key)
 		if decode := serverKeys[entry]; decode != nil {

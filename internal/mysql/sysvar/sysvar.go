@@ -52,6 +52,20 @@ func With(t Trait) (names []string) {
 	return names
 }
 
+// Syncs are the variables that must be 1, so that the binlog and the rows agree after a power loss.
+var Syncs = []string{"sync_binlog", "innodb_flush_log_at_trx_commit"}
+
+// OfSnapshot returns those of some variables on which the restore of a snapshot depends.
+func OfSnapshot(variables map[string]string) map[string]string {
+	values := map[string]string{}
+	for _, name := range append(With(Start|Replay|Keyring), Syncs...) {
+		if value, has := variables[name]; has {
+			values[name] = value
+		}
+	}
+	return values
+}
+
 // Is reports whether the first row that matches a variable has one of some traits.
 func Is(name string, t Trait) bool {
 	r, _ := find(table, name)

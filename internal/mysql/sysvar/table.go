@@ -16,6 +16,7 @@ var table = []row{
 	{names: "character_set_collations " + Handshake, is: Statements},
 	{names: "innodb_page_size aria_block_size", is: Start},
 	{names: "innodb_data_file_path innodb_undo_tablespaces", is: Start | Ignored},
+	{names: "innodb_log_checksums", is: Start | Ignored, stays: Durability},
 	{is: Keyring, names: `innodb_redo_log_encrypt innodb_undo_log_encrypt innodb_encrypt_tables innodb_encrypt_log
 		innodb_default_encryption_key_id aria_encrypt_tables file_key_management_encryption_algorithm
 		file_key_management_digest file_key_management_use_pbkdf2 innodb_sys_tablespace_encrypt`},

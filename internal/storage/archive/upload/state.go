@@ -26,6 +26,7 @@ func publicSettings() []string {
 		stream.ImportsKey,
 		stream.OwnFilesKey,
 		formats.UnsyncedKey, // a backup asks no node
+		formats.ServerSettingsKey,
 		formats.PartialKey,
 		formats.FilteredKey,
 		formats.RelaxedKey,
