@@ -108,6 +108,12 @@ func Installed(ctx context.Context, unit, binary string) (all []*Options, failed
 	if _, absent := os.Stat("/run/systemd/system"); absent == nil {
 		failed = err
 	}
+	for _, c := range found {
+		if c.Binary == "" { // the script may give the server any option
+			failed = errors.Join(failed,
+				fmt.Errorf("ExecStart of the unit %s names neither mysqld nor mariadbd", c.Unit))
+		}
+	}
 	found = slices.DeleteFunc(found, func(c Command) bool { return c.Binary == "" })
 	if unit == "" || len(found) == 0 {
 		c := Command{Binary: binary, Env: map[string]string{}}

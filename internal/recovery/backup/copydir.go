@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
@@ -40,10 +40,16 @@ type handed struct {
 	// position is that of a MariaDB without a binlog.
 	position gtid.Set
 	// snapshot means that it is of a running server, and that no backup tool has made it. innoDB means that this is
-	// a MySQL without tables of other engines. relaxed describes a relaxed sync that it has persisted.
+	// a MySQL without tables of other engines. relaxed describes a relaxed sync of its server.
 	snapshot, innoDB bool
 	relaxed          string
-	// doubt is that of an earlier recovery.
+	// unclosed are the tables of other engines that are marked as open in a snapshot. closed has the others, with the
+	// time of their last write. Each name is a path without an extension.
+	unclosed []string
+	closed   map[string]time.Time
+	// logDirs are the directories that the index of the binlog names.
+	logDirs []string
+	// doubt is that of an earlier recovery, or one that the files show. The recovery destroys the evidence.
 	doubt string
 }
 
@@ -82,7 +88,7 @@ func (c CreateConfig) judgeDirectory(ctx context.Context, program scratch.Progra
 	if err := checkConfined(c.RunAs, h.version); err != nil {
 		return "", h, err
 	}
-	return dir, h, c.refuse(h.knownDoubt())
+	return dir, h, c.refuse(h.doubt)
 }
 
 // checkConfined refuses a copy whose server could change the files of the original.
@@ -112,7 +118,10 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	if err := c.Room.need(dir, 256<<20); err != nil { // for a new redo log
 		return err
 	}
-	if err := c.judgeHanded(ctx, h); err != nil {
+	if err := c.judgeHanded(ctx, &h); err != nil {
+		return err
+	}
+	if err := c.refuse(cmp.Or(h.doubt, c.settings.doubt(time.Time{}))); err != nil {
 		return err
 	}
 	if err := c.awaitLast(ctx); err != nil {
@@ -124,23 +133,32 @@ func (c *creation) takeDirectory(ctx context.Context) error {
 	return c.recoverHanded(ctx, dir, h, "")
 }
 
-// judgeHanded returns what the archive has against a user's copy. It also shows a wrong key, and changes nothing.
-func (c *creation) judgeHanded(ctx context.Context, h handed) error {
-	c.uuid, c.last = h.uuid, c.lastLogged(ctx, h)
-	c.manifest.Server.UUID = c.identify(ctx, h)
-	return c.awaitArchive(ctx, func(a *Archive) error { return a.checkWhole(ctx, c.uuid) })
+// judgeHanded returns what the archive has against a user's copy. It also shows a wrong key, and changes no file.
+// It completes the settings and the doubt of h.
+func (c *creation) judgeHanded(ctx context.Context, h *handed) error {
+	c.uuid, c.last = h.uuid, c.lastLogged(ctx, *h)
+	c.manifest.Server.UUID = c.identify(ctx, *h)
+	if err := c.awaitArchive(ctx, func(a *Archive) error { return a.checkWhole(ctx, c.uuid) }); err != nil {
+		return err
+	}
+	c.settings = h.takeSettings(c.Options, c.archive.settingsOf(ctx, c.manifest.Server.UUID))
+	return h.findDoubt(ctx, c.FromDir, c.Progress)
 }
 
 // recoverHanded changes a user's copy in dir, so that c.server starts on it without a binlog. It moves the logs
 // unchanged into the directory aside, or removes them if that is "".
 func (c *creation) recoverHanded(ctx context.Context, dir string, h handed, aside string) error {
-	maps.Copy(h.options, c.Options)
 	c.server.DataDir, c.server.Options, c.told = dir, h.options, h.position
 	c.manifest.Method, c.manifest.Server.Name = backups.Handed, filepath.Base(dir)
 	c.server.RollBack = h.binlog == "" && version.IsMariaDB(h.version)
 	c.unlogged = h.binlog == "" && hasFile(dir, "ibtmp1")
-	c.manifest.Doubt, c.snapshot = h.doubt, h.snapshot
+	c.snapshot = h.snapshot
 	logs, err := scratch.MatchingFiles(dir, h.logs...)
+	if hasFile(dir, doubtFile) {
+		c.manifest.Doubt = h.doubt
+	} else if err == nil {
+		err = c.doubt(h.doubt)
+	}
 	if err != nil {
 		return err
 	}
@@ -206,9 +224,12 @@ func (c *creation) recoverWithBinlog(ctx context.Context, h handed, aside string
 			return err
 		}
 	}
-	return c.recoverOnce(ctx, cfg, func(s *scratch.Server, conn mysqlctl.Conn) error {
+	return c.recoverOnce(ctx, cfg, func(r recovered, conn mysqlctl.Conn) error {
+		if err := h.checkOwnBinlog(r.position); err != nil {
+			return err
+		}
 		if h.snapshot {
-			if err := c.judgeMariaDB(ctx, s, conn, h); err != nil {
+			if err := c.judgeMariaDB(ctx, r, conn, h); err != nil {
 				return err
 			}
 		}
@@ -219,21 +240,28 @@ func (c *creation) recoverWithBinlog(ctx context.Context, h handed, aside string
 // recoverOnce starts a copy, notes its GTIDs, calls f, and shuts the copy down. No table may be opened, because a
 // MEMORY table would get a transaction.
 func (c *creation) recoverOnce(
-	ctx context.Context, cfg scratch.Config, f func(*scratch.Server, mysqlctl.Conn) error,
+	ctx context.Context, cfg scratch.Config, f func(recovered, mysqlctl.Conn) error,
 ) (err error) {
 	c.Progress("recovering the copy", "", 0, 0)
+	cfg.Args = append(slices.Clip(cfg.Args), bufferPool(sizeOfFiles(cfg.DataDir, "")+c.toReplay))
 	s, err := scratch.Start(ctx, cfg)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+	r := recoveredIn(s.Logged, cfg.DataDir)
+	if cfg.Program.MariaDB() {
+		if r.position, err = lastPosition(ctx, s); err != nil {
+			return err
+		}
+	}
 	err = s.On(ctx, func(conn mysqlctl.Conn) error {
 		st, err := instance.Need(ctx, conn, instance.GTIDs)
 		if err != nil {
 			return err
 		}
 		c.before, c.told = st.Executed, st.Executed
-		return f(s, conn)
+		return f(r, conn)
 	})
 	if err != nil {
 		return err
@@ -269,6 +297,7 @@ func readHanded(dir string) (h handed, err error) {
 	}
 	identity, _ := readPairs(dir, "auto.cnf") // not each copy has one
 	h.options, h.uuid = inheritedOf(tool), identity["server-uuid"]
+	delete(h.options, logChecksums) // a tool notes the value for its own log
 	if err := h.readLogs(dir); err != nil {
 		return h, err
 	}
@@ -280,6 +309,9 @@ func readHanded(dir string) (h handed, err error) {
 	}
 	if hasFile(dir, "mysql.ibd") {
 		h.addPersisted(dir)
+		if lacksLogChecksums(dir) {
+			h.options[logChecksums] = "OFF"
+		}
 		if err := checkInnoDBLogs(dir, h.snapshot); err != nil {
 			return h, err
 		}
@@ -314,6 +346,19 @@ func checkInnoDBLogs(dir string, snapshot bool) error {
 		return fmt.Errorf("%s is of a running server, and lacks its redo log. %s", dir, copyAll)
 	}
 	return err
+}
+
+const logChecksums = "innodb_log_checksums"
+
+// lacksLogChecksums reports whether a MySQL has begun a file of its redo log with innodb_log_checksums = OFF. A
+// recovery with checksums would take such a block for the end of the log.
+func lacksLogChecksums(dir string) bool {
+	const firstBlockEnd, noChecksum = 2048 + 512, "\xde\xad\xbe\xef"
+	files, _ := fs.Glob(os.DirFS(dir), "#innodb_redo/#ib_redo*[0-9]") // only a wrong pattern is an error
+	return slices.ContainsFunc(append(files, "ib_logfile0"), func(name string) bool {
+		head, _ := fileHead(filepath.Join(dir, name), firstBlockEnd)
+		return bytes.HasSuffix(head, []byte(noChecksum))
+	})
 }
 
 // judgeUndo refuses a started copy of a MySQL that lacks an added undo tablespace, or names that of its original.
@@ -358,9 +403,9 @@ func (h *handed) readLogs(dir string) error {
 		if err != nil {
 			return err
 		}
-		var files []string
+		var files, dirs []string
 		for line := range strings.Lines(string(text)) {
-			files = append(files, filepath.Base(strings.TrimSpace(line)))
+			files, dirs = append(files, filepath.Base(strings.TrimSpace(line))), append(dirs, filepath.Dir(line))
 		}
 		if len(files) == 0 || strings.Contains(base, "relay") || base == ownBinlog {
 			continue
@@ -379,7 +424,7 @@ func (h *handed) readLogs(dir string) error {
 				h.binlog, index)
 		}
 		h.binlog, h.version = base, string(bytes.TrimRight(head[serverVersion:], "\x00"))
-		h.open = head[flags]&binlog.FlagInUse != 0
+		h.open, h.logDirs = head[flags]&binlog.FlagInUse != 0, dirs
 		h.files = slices.DeleteFunc(files, func(name string) bool { return !hasFile(dir, name) })
 	}
 	return err

@@ -83,6 +83,10 @@ type creation struct {
 	logged gtid.Set
 	// last are the last transactions in the binlog of a user's copy.
 	last []logged
+	// settings is what is known about the server of a user's copy.
+	settings knownSettings
+	// toReplay is the size of the binlog that a restore in place will replay.
+	toReplay uint64
 
 	manifest backups.Manifest
 	details  backups.Details
@@ -137,7 +141,7 @@ func (c *creation) close() {
 // have them.
 var machineFiles = []string{
 	"mysqld-auto.cnf*", "*.pem", "*.pid", "*.err", "*.sock.lock", "*-slow.log", "grastate.dat", "gvwstate.dat",
-	"galera.cache", "xtrabackup_*", "mariadb_backup_*", "backup-my.cnf",
+	"galera.cache", "xtrabackup_*", "mariadb_backup_*", "backup-my.cnf", restoredFile,
 }
 
 // begin checks the version, and creates the work directory. The owner of data runs the scratch server.
@@ -229,7 +233,7 @@ func (c *creation) settle(ctx context.Context, s *scratch.Server) error {
 	}
 	m := &c.manifest
 	m.GTIDs, m.History, m.Position, m.Committed = fit.Executed, fit.History, fit.Position, cmp.Or(fit.Time, copied)
-	m.Next = fit.Next.UTC()
+	m.Next, m.Doubt = fit.Next.UTC(), cmp.Or(m.Doubt, c.settings.doubt(fit.Next))
 	return c.doubtMark(ctx, s)
 }
 

@@ -187,6 +187,10 @@ func (c *creation) judgeEngines(st instance.State) error {
 			"which are not InnoDB tables: %s. Make a new copy with the binlog files and their index in it",
 			firstNames(st.Uncloned))
 	}
+	if len(st.Uncloned) > 0 && c.innoDB {
+		return c.doubt("the snapshot lacks the files of these tables, which do not use InnoDB: " +
+			firstNames(st.Uncloned))
+	}
 	return nil
 }
 

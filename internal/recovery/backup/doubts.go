@@ -2,8 +2,14 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
 
+	"kingbus/internal/mysql/version"
 	"kingbus/internal/storage/archive/backups"
+	"kingbus/internal/storage/series"
 )
 
 // DoubtsOf returns why a backup may have wrong rows, whatever its tests say.
@@ -25,10 +31,21 @@ func (c CreateConfig) refuse(doubt string) error {
 	return c.Refuse(doubt)
 }
 
-// knownDoubt returns the doubt that the files of a copy show before its recovery, or "".
-func (h handed) knownDoubt() string {
-	if h.doubt != "" || h.innoDB {
-		return h.doubt
+// findDoubt sets h.doubt if the files of a snapshot show one before its recovery.
+func (h *handed) findDoubt(ctx context.Context, dir string, show Progress) (err error) {
+	if h.doubt != "" || !h.snapshot {
+		return nil
 	}
-	return h.relaxed
+	h.doubt, err = h.tablesDoubt(ctx, dir, show)
+	if err == nil && h.doubt == "" && version.IsMariaDB(h.version) && h.binlog != "" {
+		h.doubt, err = ariaDoubt(ctx, dir, h.lastFiles(1)[0], show)
+	}
+	if errors.Is(err, series.ErrEncrypted) {
+		if len(h.closed) > 0 {
+			h.doubt = "its binlog is encrypted, so it is unknown whether these tables, which do not use InnoDB, have " +
+				"their last changes: " + strings.ReplaceAll(firstNames(slices.Sorted(maps.Keys(h.closed))), "/", ".")
+		}
+		return nil
+	}
+	return err
 }

@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -107,25 +107,23 @@ func (a *Archive) planClone(ctx context.Context, r Request, into *Into) (c *choi
 		at, _ := a.Catalogue().Timestamp(c.Moment.Time)
 		c.Moment.Time = stream.At(at)
 	}
-	h, made := c.clone.files, &c.clone.copy
+	h, made := &c.clone.files, &c.clone.copy
 	made.CreateConfig = CreateConfig{
-		FromDir: c.Dir, Options: h.options, History: c.Moment.Options.History, Wait: c.Clone.Wait, Open: a.lend,
-		Progress: c.Progress, Warn: func(text string) { c.Clone.Say("WARNING: " + text) },
+		FromDir: c.Dir, Options: c.Clone.Options, History: c.Moment.Options.History, Wait: c.Clone.Wait,
+		Open: a.lend, Progress: c.Progress, Warn: func(text string) { c.Clone.Say("WARNING: " + text) },
 	}
 	made.server = scratch.Config{Program: c.program, Owner: c.owner, TempDir: c.clone.file(cloneDir)}
 	if err = cmp.Or(made.judgeHanded(ctx, h), made.closeArchive()); err == nil {
 		p, err = c.estimate(ctx)
 	}
 	if err == nil {
-		c.Clone.Say(h.settingsText())
+		c.Clone.Say(made.settings.text())
 	}
 	if condition := h.condition(); err == nil && condition != "" {
 		c.Clone.Say(condition)
 	}
-	p.doubtClone(c.clone.files.doubt) // a dry run must show what the files already tell
-	if !h.innoDB {
-		p.doubtClone(h.relaxed)
-	}
+	p.doubtClone(h.doubt) // a dry run must show what the files already tell
+	p.doubtClone(made.settings.doubt(p.manifest.Next))
 	return c, p, c.advise(err)
 }
 
@@ -142,10 +140,10 @@ func (c *choice) estimate(ctx context.Context) (p Plan, err error) {
 			return p, err
 		}
 		logged = log.Brief()
-		if h.snapshot && m.Server.Maria() && h.doubt == "" {
-			if c.clone.files.doubt, err = ariaDoubt(ctx, c.Dir, log); err != nil {
-				return p, err
-			}
+	}
+	if logged.Executed.IsEmpty() && (h.binlog != "" || h.uuid == "") { // no server has committed since a restore
+		if logged.Executed, err = restoredGTIDs(c.Dir); err != nil {
+			return p, err
 		}
 	}
 	if logged.Executed.IsEmpty() {
@@ -224,6 +222,12 @@ func (c *choice) restoreClone(ctx context.Context, p Plan) (_ *Restored, err err
 	if err := scratch.Inspect(t.path); err != nil { // a server may have started during a wait
 		return nil, err
 	}
+	if err := t.try(ctx, c.program, c.owner); err != nil {
+		return nil, err
+	}
+	made.toReplay = p.Binlog
+	sized := p
+	sized.Size = sizeOfFiles(t.path, "")
 	c.Clone.Say(fmt.Sprintf("changing %s now: it will no longer have the data of the snapshot", t.path))
 	c.clone.changed = true
 	if err := t.enclose(c.owner); err != nil {
@@ -243,7 +247,7 @@ func (c *choice) restoreClone(ctx context.Context, p Plan) (_ *Restored, err err
 		return nil, err
 	}
 	c.Progress("starting a scratch server", "", 0, 0)
-	made.server.Args = append(made.server.Args, replayOptions(p)...)
+	made.server.Args = append(made.server.Args, replayOptions(sized)...)
 	if c.clone.files.binlog == "" { // this start does the crash recovery
 		made.server.Args = append(made.server.Args, "--innodb-doublewrite=ON")
 	}
@@ -267,6 +271,7 @@ func (c *choice) restoreClone(ctx context.Context, p Plan) (_ *Restored, err err
 		}
 	}
 	p.doubtClone(made.manifest.Doubt)
+	p.doubtClone(made.settings.doubt(made.manifest.Next))
 	if why := made.manifest.Doubt; why != "" { // also if the replay stops because of it
 		c.Clone.Say("WARNING: the clone " + backups.DoubtText(why))
 	}
@@ -332,7 +337,6 @@ func (c *choice) judgeClone(ctx context.Context, into *Into) (err error) {
 		return err
 	}
 	h := &c.clone.files
-	maps.Copy(h.options, c.Clone.Options)
 	if c.program, err = scratch.Find(ctx, c.Mysqld); err != nil {
 		return err
 	}
@@ -341,9 +345,9 @@ func (c *choice) judgeClone(ctx context.Context, into *Into) (err error) {
 	}
 	if into != nil {
 		future := findFuture(ctx, *into, c.program, c.from.status())
-		doubts := h.fulltextDoubts(c.Dir) // a restore of tables copies no index
+		doubts := sync.OnceValue(func() []string { return h.fulltextDoubts(c.Dir) }) // before the files move
 		c.accept = func(p *Plan) error {
-			p.Doubt("fulltext", doubts...)
+			p.Doubt("fulltext", doubts()...) // a restore of tables copies no index
 			return future.accept(p)
 		}
 	}

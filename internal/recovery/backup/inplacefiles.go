@@ -14,6 +14,10 @@ import (
 	"time"
 	"unicode"
 
+	"kingbus/internal/base/textfile"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/recovery/backup/pages"
 	"kingbus/internal/recovery/backup/scratch"
@@ -122,6 +126,50 @@ func checkDictionary(dir string, names map[string]bool) error {
 		return nil
 	}
 	return err
+}
+
+// try returns an error unless the scratch server can open files in a clone. The clone is then as it was.
+func (t *target) try(ctx context.Context, p scratch.Program, o scratch.Owner) error {
+	info, err := t.lock.Stat()
+	if err != nil {
+		return err
+	}
+	own := func(uid, gid int) error {
+		if os.Geteuid() != 0 {
+			return nil
+		}
+		return t.lock.Chown(uid, gid)
+	}
+	if err = own(o.UID, o.GID); err == nil {
+		err = p.Reaches(ctx, o, t.path)
+	}
+	was := info.Sys().(*syscall.Stat_t)
+	_ = os.Chtimes(t.path, time.Time{}, info.ModTime()) // only the owner may
+	return errors.Join(err, own(int(was.Uid), int(was.Gid)))
+}
+
+// restoredFile has the GTIDs with which a restore has left a MySQL. The result has no binlog that would show them.
+const restoredFile = "kingbus-restored.txt"
+
+// noteRestored writes restoredFile.
+func noteRestored(ctx context.Context, conn mysqlctl.Conn, dir string, o scratch.Owner) error {
+	st, err := instance.Need(ctx, conn, instance.GTIDs)
+	if err = cmp.Or(err, scratch.RemoveFiles(dir, restoredFile)); err != nil {
+		return err
+	}
+	return o.WriteFile(filepath.Join(dir, restoredFile), st.Executed.Line()+"\n")
+}
+
+// restoredGTIDs returns the set in restoredFile. It is empty without that file.
+func restoredGTIDs(dir string) (set gtid.Set, _ error) {
+	text, err := textfile.Read(filepath.Join(dir, restoredFile), textfile.MaxSize)
+	if err == nil {
+		set, err = gtid.ParseAnySet(strings.TrimSpace(text))
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return set, fmt.Errorf("read %s in %s: %w. Make a new clone of the snapshot", restoredFile, dir, err)
+	}
+	return set, nil
 }
 
 // enclose moves the files of a clone into cloneDir. The guards take their places first, so that no server starts on

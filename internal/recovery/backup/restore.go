@@ -230,10 +230,8 @@ func (r *Restored) Close() (err error) {
 //
 // MariaDB applies with one thread. Its parallel modes mostly hide the syncs, which this server does not do.
 func replayOptions(p Plan) []string {
-	const least = 128 << 20
-	pool := max(least, min(p.Size+p.Binlog, uint64(budget.Default(os.DirFS("/"))/2), freeMemory()/2))
 	options := []string{
-		fmt.Sprint("--innodb-buffer-pool-size=", pool/least*least), "--innodb-flush-log-at-trx-commit=0",
+		bufferPool(p.Size + p.Binlog), "--innodb-flush-log-at-trx-commit=0",
 		"--innodb-doublewrite=OFF", "--innodb-io-capacity=2000", "--innodb-io-capacity-max=20000",
 		"--sync-relay-log=0", "--max-relay-log-size=256M",
 	}
@@ -245,6 +243,13 @@ func replayOptions(p Plan) []string {
 		fmt.Sprint("--replica-parallel-workers=", min(runtime.GOMAXPROCS(0), 16)),
 		"--replica-preserve-commit-order=OFF", "--replica-checkpoint-group=8192", "--innodb-log-writer-threads=OFF",
 		"--performance-schema-consumer-global-instrumentation=OFF")
+}
+
+// bufferPool returns the option with which a recovery or a replay keeps that many bytes in memory, if it has room.
+func bufferPool(bytes uint64) string {
+	const least = 128 << 20
+	pool := max(least, min(bytes, uint64(budget.Default(os.DirFS("/"))/2), freeMemory()/2))
+	return fmt.Sprint("--innodb-buffer-pool-size=", pool/least*least)
 }
 
 // redoSize returns a size of the redo log with which a replay seldom waits for a checkpoint.

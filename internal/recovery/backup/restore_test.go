@@ -118,6 +118,8 @@ esac
 		f := findFuture(t.Context(), Into{Dir: into[0], Unit: into[1]}, program, stream.Status{})
 		wantError(t, f.accept(&Plan{}), want)
 	}
+	wantError(t, refuseMachines(t.Context(), logs, nil, program), "names neither mysqld nor mariadbd")
+	t.Setenv("OTHER", bin+"/mysqld")
 	for clone, want := range map[string]string{dir: "last copy", "/var/lib/mariadb": "last copy", logs: ""} {
 		wantError(t, refuseMachines(t.Context(), clone, nil, program), want)
 	}

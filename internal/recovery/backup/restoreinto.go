@@ -160,6 +160,9 @@ func (c *choice) fill(ctx context.Context, t *target, future futureServer, o *Ou
 		if o.XA, _, err = conn.PreparedXA(ctx); err != nil || conn.MariaDB() {
 			return err
 		}
+		if err := noteRestored(ctx, conn, r.data, c.owner); err != nil {
+			return err
+		}
 		_, err = conn.Exec(ctx, "SET PERSIST_ONLY "+strings.Join(future.persisted(), ", PERSIST_ONLY "))
 		return err
 	})

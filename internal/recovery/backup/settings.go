@@ -1,46 +1,150 @@
 package backup
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
 	"slices"
 	"strings"
+	"time"
 
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/service"
+	"kingbus/internal/mysql/sysvar"
+	"kingbus/internal/mysql/version"
+	"kingbus/internal/raftlog/meta"
 )
 
 // A backup records the settings of its server that matter for the recovery and the replay. A user's copy lacks the
-// option files, so it shows only those that a MySQL has persisted, and those that a backup tool has noted.
+// option files. So its settings come from --variable, then from what a MySQL has persisted or a backup tool has noted,
+// and then from the leader's record of that server.
 
 // addPersisted completes the options of a MySQL's copy from its mysqld-auto.cnf.
 func (h *handed) addPersisted(dir string) {
-	options := inheritedOf(service.Persisted(dir))
+	options := sysvar.OfSnapshot(service.Persisted(dir))
 	// No server starts with a collation of another character set, and each statement in the binlog has its own.
 	delete(options, "collation_server")
 	maps.Copy(options, h.options)
 	h.options = options
 }
 
-// settingsText tells the user which settings the restore of a clone uses.
-func (h handed) settingsText() string {
+// settingsOf returns the leader's record of a server, or the zero value. The copy of a backup tool has no UUID, so it
+// gets the settings of the source, without the syncs.
+func (a *Archive) settingsOf(ctx context.Context, uuid string) roster.ServerSettings {
+	state, _ := a.state(ctx) // a lost state is a doubt, and must not prevent a restore
+	records := roster.Read(meta.Settings{Values: state.Settings})
+	x := records.ServerSettings(cmp.Or(uuid, mysqlctl.UUIDOf(a.status().Source)))
+	if uuid == "" {
+		x.Values = inheritedOf(x.Values)
+	}
+	return x
+}
+
+// knownSettings is the evidence for the settings of a user's copy. The zero value has no doubt.
+type knownSettings struct {
+	record roster.ServerSettings
+	// given are those from --variable, and own those in the copy.
+	given, own map[string]string
+	// unknown means that there is neither a record nor --variable. needsSyncs means that only both syncs make the copy
+	// exact. relaxed is handed.relaxed.
+	unknown, needsSyncs, maria bool
+	relaxed                    string
+}
+
+// takeSettings completes h.options, and sets h.relaxed.
+func (h *handed) takeSettings(given map[string]string, record roster.ServerSettings) knownSettings {
+	k := knownSettings{
+		record: record, given: given, own: maps.Clone(h.options), unknown: len(given) == 0 && !record.Exists(),
+		needsSyncs: h.snapshot && !h.innoDB, maria: version.IsMariaDB(h.version),
+	}
+	for _, name := range sysvar.Syncs {
+		values := []string{h.options[name], record.Values[name]} // SET GLOBAL overrides a persisted value
+		if given[name] != "" {
+			values = []string{given[name]}
+		}
+		for _, value := range values {
+			// With 3, MariaDB syncs its redo log even more often.
+			if value != "" && value != "1" && (value != "3" || name == "sync_binlog") {
+				h.relaxed = fmt.Sprintf("the snapshot is of a server with %s = %s", name, value)
+			}
+		}
+	}
+	k.relaxed = h.relaxed
+	all := inheritedOf(record.Values)
+	delete(all, "collation_server") // see addPersisted
+	maps.Copy(all, inheritedOf(h.options))
+	maps.Copy(all, inheritedOf(given))
+	h.options = all
+	return k
+}
+
+// doubt returns why the settings may make the result wrong, or "". next is the time of the first transaction that the
+// copy lacks, or zero. A value that the leader first saw after that time may not be the one of the copy.
+func (k knownSettings) doubt(next time.Time) string {
+	later := func(seen time.Time) bool {
+		if k.maria { // its binlog has whole seconds
+			seen = seen.Truncate(time.Second)
+		}
+		return !next.IsZero() && next.Before(seen)
+	}
+	var lacking []string
+	for _, name := range sysvar.Syncs {
+		recorded := k.record.Values[name] != "" && !later(k.record.Since)
+		if k.needsSyncs && k.given[name] == "" && (later(k.record.Changed[name]) || !recorded && k.own[name] == "") {
+			lacking = append(lacking, name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(k.record.Changed)) {
+		if ofFulltext(name) && later(k.record.Changed[name]) && cmp.Or(k.given[name], k.own[name]) == "" {
+			lacking = append(lacking, name)
+		}
+	}
+	switch {
+	case k.needsSyncs && k.relaxed != "":
+		return k.relaxed
+	case k.unknown:
+		return "the archive has no record of its settings, which kingbus keeps only for managed servers. Give those " +
+			"that affect the stored data with --variable, at least " +
+			strings.Join(append(lacking, "lower_case_table_names"), " and ")
+	case len(lacking) > 0:
+		return "it is unknown which " + strings.Join(lacking, " and ") + " it had at the time of the copy. If you " +
+			"know that, give it with --variable"
+	}
+	return ""
+}
+
+func ofFulltext(name string) bool {
+	return strings.HasPrefix(name, "innodb_ft_") || name == "ngram_token_size"
+}
+
+// text tells the user which settings the restore of a clone uses.
+func (k knownSettings) text() string {
+	options := map[string]string{}
+	maps.Copy(options, k.own)
+	maps.Copy(options, k.given)
 	var known []string
-	for _, name := range slices.Sorted(maps.Keys(h.options)) {
-		known = append(known, name+"="+h.options[name])
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		known = append(known, name+"="+options[name])
 	}
-	text := "assumes that the snapshot's server had the default settings"
+	rest := "the default settings"
+	if k.record.Exists() {
+		rest = "the settings that the archive has recorded for the server"
+	}
 	if len(known) > 0 {
-		text = "uses " + strings.Join(known, ", ") + ", and assumes the defaults for all other settings"
+		rest = strings.Join(known, ", ") + ", and otherwise " + rest
 	}
-	return "the restore " + text + ". If the server's my.cnf has others that affect the stored data, give them " +
-		"with --variable"
+	return "the restore uses " + rest
 }
 
 // fulltextDoubts returns a doubt if a clone has FULLTEXT indexes of InnoDB, and none of their settings is known. Both
 // the recovery and the replay add words to them, and with other settings, searches would miss rows.
 func (h handed) fulltextDoubts(dir string) []string {
 	for name := range h.options {
-		if strings.HasPrefix(name, "innodb_ft_") || name == "ngram_token_size" {
+		if ofFulltext(name) {
 			return nil
 		}
 	}

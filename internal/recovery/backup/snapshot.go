@@ -19,7 +19,6 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/mysql/service"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
@@ -31,7 +30,7 @@ import (
 
 // A snapshot of a running server is like that server after a power loss. With relaxed syncs, its binlog can be ahead
 // of its rows or behind them. On MySQL, only the last file can differ, because a rotation syncs both logs. The files
-// alone decide, because the server may have another role and other settings by now.
+// do not show each such difference, so the recorded syncs of the server count, too: see settings.go.
 
 // The recovery of a snapshot destroys the evidence. So doubtFile keeps a doubt with the data, and recoveryFile has the
 // name of a MariaDB's last binlog file until the snapshot is judged.
@@ -44,6 +43,8 @@ const (
 	binlogAhead = "the snapshot's binlog has transactions whose rows InnoDB has lost, as without " +
 		"innodb_flush_log_at_trx_commit = 1"
 	rowsAhead = "the snapshot's rows are ahead of its binlog, as without sync_binlog = 1"
+	unplaced  = "the recovery has not reported InnoDB's last position in the binlog, so it is unknown whether the " +
+		"snapshot's rows match its binlog"
 )
 
 var (
@@ -82,11 +83,8 @@ func (h handed) earlierDoubt(dir string) string {
 
 // readSnapshot completes h for the snapshot of a running server.
 func (h *handed) readSnapshot(dir string) error {
-	persisted := service.Persisted(dir)
-	for _, name := range []string{"sync_binlog", "innodb_flush_log_at_trx_commit"} {
-		if value := cmp.Or(persisted[name], "1"); value != "1" {
-			h.relaxed = fmt.Sprintf("the snapshot is of a server with %s = %s", name, value)
-		}
+	if version.IsMariaDB(h.version) && h.binlog != "" && !h.open {
+		return errOldBinlog("the server was running, and the last file of its binlog is closed")
 	}
 	// Each table of another engine has such a file. A server with MyRocks needs its binlog even without such tables.
 	tables, err := fs.Glob(os.DirFS(dir), "*/*.sdi")
@@ -95,7 +93,7 @@ func (h *handed) readSnapshot(dir string) error {
 			!strings.HasPrefix(name, "mysql/slow_log_")
 	})
 	h.innoDB = !version.IsMariaDB(h.version) && !others && !hasRocksDB(dir)
-	return err
+	return cmp.Or(err, h.findTables(dir))
 }
 
 func hasRocksDB(dir string) bool { return hasFile(dir, ".rocksdb") || hasFile(dir, "#rocksdb") }
@@ -107,13 +105,26 @@ func (h handed) condition() string {
 		return ""
 	case h.innoDB:
 		return "the snapshot must be atomic, and of a server with binlog_order_commits = ON, which is the default"
+	case len(h.closed) > 0:
+		return "the snapshot must be atomic, and of a frozen file system, because some tables do not use InnoDB"
 	}
-	text := "the snapshot must be atomic, and of a server with sync_binlog = 1 and " +
-		"innodb_flush_log_at_trx_commit = 1. Tables of other engines than InnoDB must have been flushed and locked"
-	if version.IsMariaDB(h.version) {
-		text += ", and no statement may just have been changing an account or a stored program"
+	return "the snapshot must be atomic"
+}
+
+func errOldBinlog(why string) error {
+	return fmt.Errorf("the binlog files in the copy are old ones that its server no longer used: %s. A replay from "+
+		"their end would apply transactions twice. Use another snapshot, with the server's present binlog files and "+
+		"their index in the data directory", why)
+}
+
+// checkOwnBinlog refuses a MariaDB whose InnoDB has logged its last commit in another directory than that of h.files.
+// position is the match of positionLine, or nil. A later file proves nothing, because InnoDB keeps the position from
+// before a reset or a copy for about a hundred commits.
+func (h handed) checkOwnBinlog(position []string) error {
+	if position == nil || slices.Contains(h.logDirs, filepath.Dir(position[1])) {
+		return nil
 	}
-	return text
+	return errOldBinlog("InnoDB's last commit is in " + position[1])
 }
 
 // recoverMySQL recovers the snapshot of a MySQL, and sets its GTIDs. InnoDB commits a GTID together with its changes,
@@ -134,13 +145,13 @@ func (c *creation) recoverMySQL(ctx context.Context, h handed) (err error) {
 			return err
 		}
 	}
-	return c.recoverOnce(ctx, cfg, func(s *scratch.Server, conn mysqlctl.Conn) error {
+	return c.recoverOnce(ctx, cfg, func(r recovered, conn mysqlctl.Conn) error {
 		v := comparison{has: c.told}
 		if err := eachLogged(ctx, log, v.add); err != nil {
 			return err
 		}
 		st := h.withEarlier(ctx, cfg.DataDir, log.Brief(), c.told)
-		ran, short, doubt := v.result(st, h, recoveredIn(s.Logged, cfg.DataDir))
+		ran, short, doubt := v.result(st, h, r)
 		c.innoDB, c.short, c.logged = h.innoDB, short, log.Brief().Executed
 		if err := c.doubt(doubt); err != nil {
 			return err
@@ -183,13 +194,13 @@ func (v *comparison) add(t logged) {
 // transaction in the binlog is committed, or among the prepared ones.
 func (v *comparison) result(log stream.Status, h handed, r recovered) (ran gtid.Set, short bool, doubt string) {
 	short = isAhead(v.has, log.Executed)
-	switch doubt = h.relaxed; {
+	switch {
 	case short:
 		doubt = rowsAhead
 		v.ran.AddSet(v.tail)
 	case v.lacking > r.prepared, !h.innoDB && v.lacking-v.lackingXA > r.committed:
 		doubt = binlogAhead
-	case doubt == "":
+	case h.relaxed == "":
 		v.ran.AddSet(v.plain)
 	}
 	if !h.innoDB {
@@ -204,12 +215,14 @@ type recovered struct {
 	// prepared also counts XA transactions, and those that are rolled back because the binlog lacks them. They could
 	// hide a lost one, so committed leaves them out if the server's log allows that.
 	prepared, committed int
+	// position is the match of positionLine for a MariaDB, or nil.
+	position []string
 }
 
 // recoveredIn reads the log of a server that has recovered a directory.
 func recoveredIn(logged func(*regexp.Regexp) []string, dir string) (r recovered) {
 	if hasRocksDB(dir) { // it commits without InnoDB
-		return recovered{math.MaxInt, math.MaxInt}
+		return recovered{prepared: math.MaxInt, committed: math.MaxInt}
 	}
 	if m := logged(preparedLine); m != nil {
 		r.prepared, _ = strconv.Atoi(m[1])
@@ -221,9 +234,26 @@ func recoveredIn(logged func(*regexp.Regexp) []string, dir string) (r recovered)
 	return r
 }
 
+// lastPosition returns the match of positionLine in the log of a MariaDB, or nil. The server prints that line only if
+// it has redo log to apply. So the copy of an idle server gets a change without a position, and another crash.
+func lastPosition(ctx context.Context, s *scratch.Server) ([]string, error) {
+	if position := s.Logged(positionLine); position != nil {
+		return position, nil
+	}
+	err := s.On(ctx, func(conn mysqlctl.Conn) error {
+		return conn.ExecAll(ctx, "SET sql_log_bin = 0",
+			"CREATE OR REPLACE TABLE mysql.kingbus_scratch (id INT PRIMARY KEY) ENGINE = InnoDB",
+			"DROP TABLE mysql.kingbus_scratch", "FLUSH LOCAL ENGINE LOGS")
+	})
+	if err == nil {
+		err = s.Restart(ctx)
+	}
+	return s.Logged(positionLine), err
+}
+
 // judgeMariaDB compares the binlog of a recovered snapshot with the position of InnoDB's last commit, and with its XA
 // transactions. MariaDB logs each step of those before InnoDB takes it, and its recovery does not reconcile the two.
-func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mysqlctl.Conn, h handed) error {
+func (c *creation) judgeMariaDB(ctx context.Context, r recovered, conn mysqlctl.Conn, h handed) error {
 	own, err := instance.Column(ctx, conn,
 		"SELECT 1 FROM DUAL WHERE @@gtid_binlog_pos LIKE CONCAT('%-', @@server_id, '-%')")
 	if len(own) > 0 {
@@ -242,19 +272,22 @@ func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mys
 		n, _ := strconv.Atoi(x["gtrid_length"])
 		prepared[strings.ToUpper(fmt.Sprintf("X'%x',X'%x',%s", x["data"][:n], x["data"][n:], x["formatID"]))] = true
 	}
-	files, position := h.lastFiles(1), s.Logged(positionLine)
-	if len(found) > 0 || position != nil && filepath.Base(position[1]) != files[0] {
+	files, position := h.lastFiles(1), r.position
+	if position == nil {
+		return c.doubt(unplaced)
+	}
+	if len(found) > 0 || filepath.Base(position[1]) != files[0] {
 		files = h.lastFiles(2) // MariaDB's rotation does not wait for InnoDB, and an XA PREPARE may be older
 	}
 	log, err := openLogs(ctx, c.server.DataDir, files, c.Progress)
-	if errors.Is(err, series.ErrEncrypted) { // only the printed condition remains
+	if errors.Is(err, series.ErrEncrypted) { // only the recorded syncs remain
 		return nil
 	} else if err != nil {
 		return err
 	}
 	end := log.Brief().End
-	committed := end // InnoDB may have no position, or one from before a reset
-	if position != nil && !(binlog.Position{File: position[1]}).After(end) {
+	committed := end // InnoDB may have a position from before a reset
+	if !(binlog.Position{File: position[1]}).After(end) {
 		committed.File = filepath.Base(position[1])
 		committed.Pos, _ = strconv.ParseUint(position[2], 10, 64)
 	}
@@ -274,7 +307,7 @@ func (c *creation) judgeMariaDB(ctx context.Context, s *scratch.Server, conn mys
 		return err
 	case committed.After(end):
 		return c.doubt(rowsAhead)
-	case lacking > max(0, recoveredIn(s.Logged, c.server.DataDir).prepared-len(found)):
+	case lacking > max(0, r.prepared-len(found)):
 		return c.doubt(binlogAhead)
 	case !maps.EqualFunc(steps, prepared, func(scan.Outcome, bool) bool { return true }):
 		return c.doubt("the snapshot's binlog and InnoDB differ in an XA transaction, because MariaDB does not " +

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
@@ -36,7 +38,7 @@ func TestComparison(t *testing.T) {
 		{"MyISAM", "rmr", "1-2", mixed, 1, "1-4", ""},
 		{"MyISAM, lost rows", "rmrr", "1-2", mixed, 1, "1-5", binlogAhead},
 		{"MyISAM, a short binlog", "r", "1-3", mixed, 0, "1-3", rowsAhead},
-		{"MyISAM, a persisted setting", "r", "1-2", handed{relaxed: "set"}, 0, "1-2", "set"},
+		{"MyISAM, a persisted setting", "r", "1-2", handed{relaxed: "set"}, 0, "1-2", ""},
 	} {
 		v := comparison{has: setOf(t, sid+tc.has)}
 		log := stream.Status{Purged: setOf(t, sid+"1"), Executed: setOf(t, sid+"1-"+strconv.Itoa(len(tc.log)+1))}
@@ -108,6 +110,8 @@ func TestReadSnapshot(t *testing.T) {
 		writeFiles(t, dir, strings.Fields(system+tc.files)...)
 		wantError(t, os.WriteFile(filepath.Join(dir, "mysqld-auto.cnf"), []byte(tc.persisted), 0o600), "")
 		wantError(t, h.readSnapshot(dir), "")
+		h.addPersisted(dir)
+		h.takeSettings(nil, roster.ServerSettings{})
 		if h.innoDB != tc.innoDB || !strings.HasSuffix(h.relaxed, tc.relaxed) || tc.relaxed == "" && h.relaxed != "" {
 			t.Errorf("%+v: got %+v", tc, h)
 		}
@@ -158,13 +162,13 @@ func TestSecondRecovery(t *testing.T) {
 	writeFiles(t, dir, "ibtmp1")
 	c := &creation{CreateConfig: CreateConfig{Progress: func(string, string, uint64, uint64) {}}}
 	c.server.Owner = scratch.Owner{UID: os.Getuid(), GID: os.Getgid()}
-	c.Options = map[string]string{"innodb_data_file_path": "/outside"} // no server starts
 	for range 2 {
 		h, err := readHanded(dir)
 		wantError(t, err, "")
 		if h.doubt != "" {
 			t.Fatalf("got the doubt %q before any recovery", h.doubt)
 		}
+		h.options["innodb_data_file_path"] = "/outside" // no server starts
 		wantError(t, c.recoverHanded(t.Context(), dir, h, ""), "start the scratch server")
 	}
 	wantError(t, os.Rename(filepath.Join(dir, "b.000002"), filepath.Join(dir, "b.000003")), "")
@@ -182,5 +186,58 @@ func TestUsedClone(t *testing.T) {
 	for _, dir := range []string{dir, filepath.Join(dir, cloneDir, cloneData)} {
 		_, err := readHanded(dir)
 		wantError(t, err, "make a new clone")
+	}
+}
+
+// TestOpenTables: the doubt names the open tables of users, and those whose header the snapshot lacks.
+func TestOpenTables(t *testing.T) {
+	dir, zeros := t.TempDir(), strings.Repeat("\x00", 100)
+	open := zeros[:25] + "\x01"
+	for name, head := range map[string]string{
+		"d/a.MYI": open, "d/b.MAI": open, "d/c#P#p0.MYI": zeros, "d/c#P#p1.MYI": open, "d/empty.MYI": "",
+		"d/e.CSM": zeros[:34] + "\x01", "d/closed.MYI": zeros, "d/closed.MYD": open, "d/#sql-1.MYI": open,
+		"mysql/db.MAI": open, "sys/sys_config.MAI": open,
+	} {
+		writeFiles(t, dir, name)
+		wantError(t, os.WriteFile(filepath.Join(dir, name), []byte(head), 0o600), "")
+	}
+	h := handed{snapshot: true}
+	wantError(t, h.findTables(dir), "")
+	wantError(t, h.findDoubt(t.Context(), dir, nil), "")
+	if !strings.Contains(h.doubt, "snapshot: d.a, d.b, d.c, d.e, d.empty. ") {
+		t.Errorf("got the doubt %q", h.doubt)
+	}
+	for file, want := range map[string]bool{"a@002db/T@0r": true, "a@002db/t": false, "ab/t@0r": false} {
+		if isFileOf(file, lexer.TableName{Schema: "a-b", Table: "tö"}) != want {
+			t.Errorf("%s: want %t", file, want)
+		}
+	}
+}
+
+// TestOldBinlog: a MariaDB has moved its binlog, and has left the old files in its data directory.
+func TestOldBinlog(t *testing.T) {
+	dir := copyWithBinlog(t, "\x00", "11.8.9-MariaDB")
+	h, err := readHanded(dir)
+	wantError(t, err, "")
+	for file, want := range map[string]string{"./b.000002": "", "./b.000009": "", "/logs/b.000002": "old ones"} {
+		wantError(t, h.checkOwnBinlog([]string{"", file, "4"}), want)
+	}
+	writeFiles(t, dir, "ibtmp1")
+	_, err = readHanded(dir)
+	wantError(t, err, "old ones")
+}
+
+func TestRedoWithoutChecksums(t *testing.T) {
+	for end, want := range map[string]string{"\xde\xad\xbe\xef": "OFF", "1234": ""} {
+		dir := copyWithBinlog(t, "\x01", "8.4.2")
+		writeFiles(t, dir, "undo_001", "undo_002", "#innodb_redo/#ib_redo6", "#innodb_redo/#ib_redo7")
+		for _, name := range []string{"mysql.ibd", "#innodb_redo/#ib_redo7"} {
+			wantError(t, os.WriteFile(filepath.Join(dir, name), append(make([]byte, 2556), end...), 0o600), "")
+		}
+		h, err := readHanded(dir)
+		wantError(t, err, "")
+		if got := h.options[logChecksums]; got != want {
+			t.Errorf("after %q: got %q", end, got)
+		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"kingbus/internal/storage/scan"
-	"kingbus/internal/storage/series"
 )
 
 // MariaDB keeps accounts, routines and events in Aria tables. It logs such a statement before Aria has committed it,
@@ -25,14 +24,18 @@ func changesAria(s *scan.Statement) bool {
 	return e.Object == scan.OtherObject || e.Kind == scan.Other && s.Type() != ""
 }
 
-// ariaDoubt returns a doubt if the snapshot of a MariaDB may be from the middle of such a statement, or else "". log
+// ariaDoubt returns a doubt if the snapshot of a MariaDB may be from the middle of such a statement, or else "". file
 // is its last binlog file.
-func ariaDoubt(ctx context.Context, dir string, log *series.Series) (string, error) {
-	if idle, err := writtenAfter(dir, log.Brief().End.File); err != nil || idle {
+func ariaDoubt(ctx context.Context, dir, file string, show Progress) (string, error) {
+	if idle, err := writtenAfter(dir, file); err != nil || idle {
+		return "", err
+	}
+	log, err := openLogs(ctx, dir, []string{file}, show)
+	if err != nil {
 		return "", err
 	}
 	var statement, last scan.Transaction
-	err := eachLogged(ctx, log, func(t logged) {
+	err = eachLogged(ctx, log, func(t logged) {
 		last = t.Transaction
 		if t.aria && !t.twoPhase {
 			statement = t.Transaction

@@ -30,18 +30,20 @@ func TestOutsideUndo(t *testing.T) {
 	owner, err := scratch.FindOwner("", "")
 	s.must(err)
 
+	create := []string{
+		"backup", "create", "--from-dir", s.target(), "--run-as", owner.Name, "--variable", "lower_case_table_names=0",
+	}
 	s.must(os.CopyFS(s.target(), os.DirFS(s.source.DataDir)))
-	rig.Wants(t, s.run(1, nil, "backup", "create", "--from-dir", s.target(), "--run-as", owner.Name), "more.ibu")
+	rig.Wants(t, s.run(1, nil, create...), "more.ibu")
 	s.must(os.RemoveAll(s.target()))
 	s.must(os.CopyFS(s.target(), os.DirFS(s.source.DataDir)))
 	s.must(os.CopyFS(s.target(), os.DirFS(outside)))
-	s.run(0, nil, "backup", "create", "--from-dir", s.target(), "--run-as", owner.Name)
+	s.run(0, nil, create...)
 
 	const secondaryRoot = 5 << 14
 	f, err := os.OpenFile(filepath.Join(s.target(), "d", "indexed.ibd"), os.O_WRONLY, 0)
 	s.must(err)
 	_, err = f.WriteAt([]byte("#"), secondaryRoot+300)
 	s.must(errors.Join(err, f.Close()))
-	rig.Wants(t, s.run(1, nil, "backup", "create", "--from-dir", s.target(), "--run-as", owner.Name),
-		"page 5 of d/indexed.ibd is corrupt")
+	rig.Wants(t, s.run(1, nil, create...), "page 5 of d/indexed.ibd is corrupt")
 }

@@ -138,6 +138,17 @@ func (s *site) refusesClones(clone, mistake string) {
 	}
 	rig.Wants(s.T, s.run(1, "restore", "into", s.replica.DataDir, flag, latest), "a running server")
 
+	untold := *s
+	untold.variables = nil
+	untold.leaves(clone, 1, "no record of its settings", flag, latest)
+
+	// This server can open nothing in the clone, as under AppArmor.
+	confined := *s
+	confined.mysqld = mysqltest.OpenDir(s) + "/mysqld"
+	const script = "#!/bin/sh\ncase $* in *%s*) echo Permission denied >&2; exit 1 ;; esac\nexec %s \"$@\"\n"
+	s.must(os.WriteFile(confined.mysqld, fmt.Appendf(nil, script, clone, s.mysqld), 0o755))
+	confined.leaves(clone, 1, "AppArmor", flag, latest)
+
 	other := s.snapshot(s.source)
 	s.must(os.WriteFile(other+"/kingbus-doubt.txt", []byte("of an earlier recovery"), 0o600))
 	s.leaves(other, 1, "--despite backup", flag, latest)
@@ -202,6 +213,9 @@ func (s *site) restoresServer(clone, mistake string) {
 	kept, err := os.ReadFile(strings.TrimSuffix(o.OldFiles, "*") + last)
 	if err != nil || string(kept) != string(logged) {
 		s.Errorf("%s is not kept as it was: %v", last, err)
+	}
+	if !s.flavour.MariaDB() { // the result has no binlog
+		s.leaves(clone, 1, "Use an older snapshot", "--in-place", "--before-gtid", mistake)
 	}
 	db := s.startOn(clone)
 	rig.AwaitValue(s.T, db, "SELECT GROUP_CONCAT(id ORDER BY id) FROM d.t", want)

@@ -17,9 +17,13 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
+	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -46,12 +50,14 @@ type site struct {
 	mysqld          string
 	work            string // a btrfs that scratch servers can enter. It has the images of the disks
 	disks           map[*mysqltest.Instance]*zones.Btrfs
+	args            []string // more options of each server
+	variables       []string // the flags that tell each command about a clone's server
 }
 
 // numbers are unique in this process.
 var numbers atomic.Int64
 
-func newSite(t *testing.T, flavour mysqltest.Flavour) *site {
+func newSite(t *testing.T, flavour mysqltest.Flavour, args ...string) *site {
 	need.Root(t)
 	need.Program(t, "btrfs")
 	if errMounts != nil {
@@ -63,6 +69,7 @@ func newSite(t *testing.T, flavour mysqltest.Flavour) *site {
 		archive: []string{"--archive", "file://" + t.TempDir(), "--archive-identity-file", dir + "/archive.key"},
 		login:   []string{"--user", "dba", "--password-file", rig.PasswordFile(t, dir)},
 		disks:   map[*mysqltest.Instance]*zones.Btrfs{},
+		args:    args, variables: []string{"--variable=sync_binlog=1", "--variable=innodb_flush_log_at_trx_commit=1"},
 	}
 	s.work = s.mounted(zones.NewBtrfs(filepath.Join(mysqltest.OpenDir(t), "work"))).Dir
 	key, err := rig.Command(t.Context(), t, "archive", "key").Output()
@@ -77,6 +84,38 @@ func newSite(t *testing.T, flavour mysqltest.Flavour) *site {
 	s.awaitArchive()
 	s.awaitReplica()
 	return s
+}
+
+// manage lets the node manage both servers, so that the archive has their settings.
+func (s *site) manage() {
+	for _, db := range []*mysqltest.Instance{s.source, s.replica} {
+		(&rig.Node{Process: s.node}).Insist(append([]string{"server", "add", db.Name, db.Addr()}, s.login...)...)
+	}
+	s.variables = nil
+}
+
+// awaitSyncs waits until the archive has a server's sync_binlog and innodb_flush_log_at_trx_commit.
+func (s *site) awaitSyncs(db *mysqltest.Instance, binlog, redo int) {
+	// Any change of the settings lets the leader look at the servers.
+	(&rig.Node{Process: s.node}).Insist("config", "set", fmt.Sprint("archive-retain-age=", 100+numbers.Add(1), "h"))
+	uuid := db.UUID
+	if s.flavour.MariaDB() {
+		uuid = instance.MariaUUID(fmt.Sprint(db.ServerID))
+	}
+	wait.For(s, "the syncs in the archive", func() error {
+		names, _ := filepath.Glob(strings.TrimPrefix(s.archive[1], "file://") + "/state/*")
+		if len(names) == 0 {
+			return errors.New("it has no state")
+		}
+		var state archive.State
+		text, err := os.ReadFile(names[len(names)-1])
+		if err = cmp.Or(err, json.Unmarshal(text, &state)); err != nil {
+			return err
+		}
+		v := roster.Read(meta.Settings{Values: state.Settings}).ServerSettings(uuid).Values
+		has := v["sync_binlog"] + " " + v["innodb_flush_log_at_trx_commit"]
+		return wait.That(has == fmt.Sprint(binlog, redo), "it has %q", has)
+	})
 }
 
 // follow lets a server replicate from the source.
@@ -144,7 +183,7 @@ func (s *site) options(name string, args ...string) mysqltest.Options {
 		args = append(args, "--log-slave-updates")
 	}
 	return mysqltest.Options{
-		Name: name, Flavour: s.flavour, Persist: true, Own: true, Args: append(small(s.flavour), args...),
+		Name: name, Flavour: s.flavour, Persist: true, Own: true, Args: slices.Concat(small(s.flavour), s.args, args),
 	}
 }
 
@@ -229,6 +268,9 @@ func (s *site) command(args ...string) *exec.Cmd {
 		ctx,
 		s.T,
 		slices.Concat(args, s.archive, []string{"--mysqld", s.mysqld, "--run-as", owner.Name})...)
+	if slices.Contains(args, "--in-place") || slices.Contains(args, "--from-dir") {
+		cmd.Args = append(cmd.Args, s.variables...)
+	}
 	if args[0] == "backup" {
 		cmd.Args = append(cmd.Args, "--work-dir", s.work)
 	}

@@ -37,7 +37,8 @@ type trial struct {
 	// binlog and redo are sync_binlog and innodb_flush_log_at_trx_commit.
 	binlog, redo int
 	block        bool // a copy of the device, and not a snapshot of btrfs
-	myISAM       bool // the server has such a table
+	// engine is that of a further table, or "" for only InnoDB. use says what the clients do with it.
+	engine, use string
 	// onlyRows leaves DDL out, whose syncs hide relaxed ones.
 	onlyRows bool
 	// unordered lets a MySQL replica commit in any order.
@@ -49,7 +50,10 @@ type trial struct {
 	want []string
 }
 
-// The results. A wrong one has no doubt, and is allowed only outside of the printed condition.
+// The uses of a table of another engine. An idle one is on the disk. A flushed one is closed just for the snapshot.
+const idle, busy, flushed = "idle", "busy", "flushed"
+
+// The results. A wrong one has no doubt.
 const (
 	exact   = "exact"
 	doubted = "doubt"
@@ -63,40 +67,55 @@ func knownTrials(maria bool) []trial {
 		return []trial{
 			{
 				replica: true, binlog: 1, redo: 2, block: true, onlyRows: true, safe: true, stored: true,
-				want: []string{doubted, exact}, // InnoDB may just have synced
+				want: []string{doubted},
 			},
-			{binlog: 1, redo: 1, safe: true},
+			{binlog: 1, redo: 1, safe: true, engine: "Aria", use: flushed},
+			{binlog: 1, redo: 1, safe: true, engine: "Aria", use: busy},
 		}
 	}
 	return []trial{
 		{replica: true, binlog: 1, redo: 2, block: true, onlyRows: true, stored: true, want: []string{exact}},
 		{binlog: 0, redo: 1, block: true, want: []string{exact}},
-		{replica: true, binlog: 1, redo: 1, myISAM: true},
+		{replica: true, binlog: 1, redo: 1, engine: "MyISAM", use: flushed},
+		{binlog: 1, redo: 1, engine: "MyISAM", use: busy, block: true},
 	}
 }
 
 func randomTrial(r *rand.Rand, i int, maria bool) trial {
 	syncs := [][2]int{{1, 1}, {1, 2}, {0, 1}, {0, 2}, {1, 1}, {1, 0}, {0, 0}}[i%7]
 	x := trial{
-		replica: i%2 == 0, binlog: syncs[0], redo: syncs[1], block: r.IntN(4) > 0, myISAM: !maria && r.IntN(6) == 0,
+		replica: i%2 == 0, binlog: syncs[0], redo: syncs[1], block: r.IntN(4) > 0,
 		onlyRows: r.IntN(5) == 0, stored: r.IntN(8) == 0, safe: maria && r.IntN(2) == 0,
 	}
-	x.safe = x.safe || maria && x.stored // `backup create` only prints that condition
+	if r.IntN(2) == 0 {
+		x.engine, x.use = "MyISAM", []string{idle, busy, flushed}[r.IntN(3)]
+		if maria {
+			x.engine = []string{"MyISAM", "Aria", "Aria TRANSACTIONAL = 0"}[r.IntN(3)]
+		}
+		x.block = r.IntN(2) == 0
+	}
 	x.unordered = x.replica && !maria && !x.synced() && r.IntN(3) == 0
 	return x
 }
 
 func (x trial) synced() bool { return x.binlog == 1 && x.redo == 1 }
 
+// sound reports whether the snapshot keeps the conditions of the manual.
+func (x trial) sound() bool { return x.synced() && x.use != busy && (x.use != flushed || !x.block) }
+
+// ofConditions matches the doubts that a sound snapshot must not get.
+var ofConditions = regexp.MustCompile(`not use InnoDB, and were|no record of|unknown which|is of a server with|` +
+	`not reported InnoDB's|lacks the files|old ones that`)
+
 // allows reports whether the manual allows a result.
 func (x trial) allows(result string, maria bool) bool {
 	switch {
 	case x.want != nil:
 		return slices.Contains(x.want, result)
-	case x.synced(): // MariaDB cannot recover each XA transaction, and gives a new GTID to some DDL
+	case x.sound(): // MariaDB cannot recover each XA transaction, and gives a new GTID to some DDL
 		return result == exact || maria && (result == doubted && !x.safe || result == refused && !x.onlyRows)
 	}
-	return result != wrong || maria || x.myISAM
+	return result != wrong
 }
 
 // TestRandom takes snapshots under load, and restores each to a later moment. The result must equal the source at that
@@ -106,7 +125,12 @@ func TestRandom(t *testing.T) {
 	for name := range strings.SplitSeq(*flavours, ",") {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, r := newSite(t, mysqltest.Flavour(name)), seed.Rand(t)
+			var args []string
+			if mysqltest.Flavour(name).MariaDB() { // only the archive tells a restore
+				args = []string{"--lower-case-table-names=1"}
+			}
+			s, r := newSite(t, mysqltest.Flavour(name), args...), seed.Rand(t)
+			s.manage()
 			maria, counts := s.flavour.MariaDB(), map[string]map[string]int{}
 			trials := knownTrials(maria)
 			for i := len(trials); i < max(*snapshots, need.More(t, 0, 14)); i++ {
@@ -121,8 +145,8 @@ func TestRandom(t *testing.T) {
 						t.Errorf("the result must not be %q", result)
 					}
 					row := fmt.Sprintf("%d, %d\tInnoDB", x.binlog, x.redo)
-					if x.myISAM {
-						row += ", MyISAM"
+					if x.engine != "" {
+						row += ", " + x.use + " " + strings.Fields(x.engine)[0]
 					} else if x.safe {
 						row += ", safe statements"
 					}
@@ -163,8 +187,16 @@ func (s *site) play(x trial, r *rand.Rand) string {
 	stop := s.load(x, r, &pause)
 	time.Sleep(rig.Between(r, 500*time.Millisecond, 2*time.Second))
 	s.awaitRows(db)
-	dir := take(db)
-	if x.myISAM {
+	dir := func() string {
+		if x.use == flushed {
+			pause.Lock()
+			defer pause.Unlock()
+			s.awaitReplica()
+			s.query(db, "FLUSH LOCAL TABLES d.other")
+		}
+		return take(db)
+	}()
+	if x.engine != "" {
 		s.query(s.source, "INSERT INTO d.other VALUES (2)")
 	}
 	time.Sleep(rig.Between(r, 0, 700*time.Millisecond))
@@ -183,7 +215,7 @@ func (s *site) play(x trial, r *rand.Rand) string {
 	s.awaitArchive()
 
 	dir, result := s.restore(x, dir, at)
-	if dir == "" {
+	if result != exact {
 		return result
 	}
 	got := s.contents(s.startOn(dir))
@@ -191,9 +223,6 @@ func (s *site) play(x trial, r *rand.Rand) string {
 		return result
 	}
 	s.Logf("the restore lacks %.2000q\nand has too many: %.2000q", without(want, got), without(got, want))
-	if result == doubted {
-		return doubted
-	}
 	return wrong
 }
 
@@ -206,15 +235,20 @@ func (s *site) awaitRows(db *mysqltest.Instance) {
 // restore returns the restored directory or "", and exact if the commands have no doubt.
 func (s *site) restore(x trial, dir string, at time.Time) (restored, result string) {
 	args, said := []string{"--in-place"}, ""
-	// try follows a refusal for a doubt, so that the rows can be compared. The exit code is then that of a late doubt.
+	// try follows the refusal of a backup for a doubt. The exit code is then that of a late doubt.
 	try := func(args ...string) (code int, out, text string) {
-		if code, out, text = s.try(args...); code != 1 || !strings.Contains(text, "--despite backup\n") {
+		code, out, text = s.try(args...)
+		if x.sound() && ofConditions.MatchString(text) {
+			s.Error("a sound snapshot has got a doubt about its conditions")
+		}
+		if !x.stored || code != 1 || !strings.Contains(text, "--despite backup\n") {
 			return code, out, text
 		}
-		if code, out, text = s.try(append(args, "--despite", "backup")...); code == 0 {
+		code, out, more := s.try(append(args, "--despite", "backup")...)
+		if code == 0 {
 			code = 9
 		}
-		return code, out, text
+		return code, out, text + more
 	}
 	if x.stored {
 		code, out, text := try("backup", "create", "--from-dir", dir, "--json")
@@ -223,7 +257,7 @@ func (s *site) restore(x trial, dir string, at time.Time) (restored, result stri
 		}
 		var made struct{ ID, Doubt string }
 		s.must(json.Unmarshal([]byte(out), &made))
-		if made.Doubt != "" && code != 9 || x.synced() && code != 0 {
+		if made.Doubt != "" && code != 9 || made.Doubt == "" && x.synced() && code != 0 {
 			s.Errorf("got the exit code %d, and the doubt %q", code, made.Doubt)
 		}
 		args, said, dir = []string{"--backup", made.ID}, text, fmt.Sprint(s.work, "/restored-", numbers.Add(1))
@@ -274,8 +308,8 @@ func (s *site) reset(x trial, db *mysqltest.Instance) {
 	s.query(s.source, "DROP DATABASE d; CREATE DATABASE d; CREATE TABLE d.ledger (id INT); "+
 		"CREATE TABLE d.xa (id INT); CREATE TABLE d.sums (id INT PRIMARY KEY, n INT); "+
 		"INSERT INTO d.sums VALUES (1, 0); CREATE TABLE d.altered (id INT PRIMARY KEY)")
-	if x.myISAM {
-		s.query(s.source, "CREATE TABLE d.other (id INT) ENGINE = MyISAM; INSERT INTO d.other VALUES (1)")
+	if x.engine != "" {
+		s.query(s.source, "CREATE TABLE d.other (id INT) ENGINE = "+x.engine+"; INSERT INTO d.other VALUES (1)")
 	}
 	s.awaitReplica()
 	if !s.flavour.MariaDB() {
@@ -288,6 +322,7 @@ func (s *site) reset(x trial, db *mysqltest.Instance) {
 	s.query(db, "FLUSH LOCAL TABLES")
 	s.must(exec.Command("sync", "--file-system", db.DataDir).Run())
 	s.query(db, fmt.Sprintf(syncs, x.binlog, x.redo))
+	s.awaitSyncs(db, x.binlog, x.redo)
 }
 
 // script is what one client repeats. # is a new number each time.
@@ -340,9 +375,13 @@ func (s *site) load(x trial, r *rand.Rand, pause *sync.RWMutex) (stop func()) {
 		running.Wait()
 	}
 	s.Cleanup(stop)
-	all := rowScripts
+	ofRows := slices.Clip(rowScripts)
+	if x.use == busy || x.use == flushed {
+		ofRows = append(ofRows, script{"INSERT INTO d.other VALUES (#)", "UPDATE d.other SET id = -# WHERE id = #"})
+	}
+	all := ofRows
 	if !x.onlyRows {
-		all = slices.Concat(all, statementScripts)
+		all = slices.Concat(all, statementScripts, []script{{"CREATE TABLE d.Upper# (n INT)"}})
 	}
 	if !x.onlyRows && !s.flavour.MariaDB() {
 		all = append(all, script{emptyTransaction})
@@ -353,7 +392,7 @@ func (s *site) load(x trial, r *rand.Rand, pause *sync.RWMutex) (stop func()) {
 		}
 		session, err := s.source.Session(s.Context())
 		s.must(err)
-		r, rows := rand.New(rand.NewPCG(r.Uint64(), 0)), i < len(rowScripts)
+		r, rows := rand.New(rand.NewPCG(r.Uint64(), 0)), i < len(ofRows)
 		longest := 250 * time.Millisecond
 		if rows {
 			longest = 30 * time.Millisecond

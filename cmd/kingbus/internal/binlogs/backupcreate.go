@@ -150,8 +150,8 @@ func (r *backupCreation) addFlags(cmd *cobra.Command) {
 		"`DIR` with a prepared copy or a snapshot, instead of --from. The command changes its files, and removes "+
 			"its binlog, certificates and replication channels")
 	flags.StringArrayVar(&r.options, "variable", nil,
-		"with --from-dir: `NAME=VALUE` from the original's my.cnf that affects the stored data, such as "+
-			"lower_case_table_names=1 or innodb_ft_min_token_size=2")
+		"with --from-dir: `NAME=VALUE` of the original that affects the stored data, such as "+
+			"lower_case_table_names=1 or sync_binlog=1. The archive has those of managed servers")
 	flags.BoolVar(&r.dry, "dry-run", false, "only try the archive, and the account at each server. With "+
 		"--from-dir: only check the directory, and show what the command would remove from it")
 	flags.BoolVar(&r.compares, "and-compare", false, "for `kingbus backup schedule`")

@@ -56,8 +56,8 @@ func backupRestoreFlags(cmd *cobra.Command, out cli.Printer, archive *archiveRes
 	flags.BoolVar(&b.clone.Confirmed, "confirm-clone", false, "with --in-place: DIR is a clone, although it is the "+
 		"data directory of this machine's server")
 	flags.StringArrayVar(&b.variables, "variable", nil,
-		"with --in-place: `NAME=VALUE` from the my.cnf of the snapshot's server that affects the stored data, such "+
-			"as lower_case_table_names=1 or innodb_ft_min_token_size=2")
+		"with --in-place: `NAME=VALUE` of the snapshot's server that affects the stored data, such as "+
+			"lower_case_table_names=1 or sync_binlog=1. The archive has those of managed servers")
 	b.clone.Wait = archiveWait
 	flags.Var((*cli.DurationValue)(&b.clone.Wait), "wait",
 		"with --in-place: how long the archive may lack the newest transactions of the snapshot")

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/mysql/sysvar"
 	"kingbus/internal/recovery/backup/scratch"
 )
 
@@ -23,12 +24,11 @@ func (s *scratchFlags) add(f *pflag.FlagSet) {
 
 // parseVariables returns the values of --variable by their names.
 func parseVariables(options []string) (map[string]string, error) {
-	all := map[string]string{}
+	all, known := map[string]string{}, slices.Concat(sysvar.Syncs, scratch.Inherited)
 	for _, option := range options {
 		name, value, _ := strings.Cut(option, "=")
-		if name = strings.ReplaceAll(name, "-", "_"); value == "" || !slices.Contains(scratch.Inherited, name) {
-			return nil, cli.UsageError("--variable needs NAME=VALUE, with one of %s",
-				strings.Join(scratch.Inherited, ", "))
+		if name = strings.ReplaceAll(name, "-", "_"); value == "" || !slices.Contains(known, name) {
+			return nil, cli.UsageError("--variable needs NAME=VALUE, with one of %s", strings.Join(known, ", "))
 		}
 		all[name] = value
 	}

@@ -16,6 +16,9 @@ var (
 	// corruptPage matches what a server and mariadb-backup say about a page with a wrong checksum. It does not match
 	// the tool's "corruption detected, retrying", which a concurrent write can cause.
 	corruptPage = regexp.MustCompile(`page corruption on disk|seems to be corrupted`)
+	// lostRedo matches what a server says if its pages are newer than the end of its redo log, or if it has ended the
+	// log at a block of a server without innodb_log_checksums. It starts all the same.
+	lostRedo = regexp.MustCompile(`is in the future!|MY-012562|MY-011971|checksum field contains 3735928559`)
 	// entryStart matches the time before a message of a server or of mariadb-backup. A message can have many lines.
 	entryStart = regexp.MustCompile(`^(\[\d+\] )?(\d{4}-\d\d-\d\d|\d{6})[ T]+\d+:\d\d:\d\d`)
 )
@@ -26,6 +29,8 @@ type logTail struct {
 	full func()
 	// corrupt stays set after a report of a corrupt page, because dumps of the page push that out of text.
 	corrupt atomic.Bool
+	// unapplied stays set after a match of lostRedo.
+	unapplied atomic.Bool
 
 	mu   sync.Mutex
 	text []byte
@@ -33,7 +38,7 @@ type logTail struct {
 }
 
 func (l *logTail) Write(p []byte) (int, error) {
-	const kept, overlap = 64 << 10, 32
+	const kept, overlap = 64 << 10, 64
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	from := max(0, len(l.text)-overlap)
@@ -43,6 +48,9 @@ func (l *logTail) Write(p []byte) (int, error) {
 	}
 	if corruptPage.Match(l.text[from:]) {
 		l.corrupt.Store(true)
+	}
+	if lostRedo.Match(l.text[from:]) {
+		l.unapplied.Store(true)
 	}
 	if len(l.text) > kept {
 		l.text, l.cut = l.text[len(l.text)-kept:], true
@@ -62,6 +70,16 @@ func (s *Server) Logged(pattern *regexp.Regexp) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return pattern.FindStringSubmatch(string(l.text))
+}
+
+// checkRedo returns an error if a server has reported that it has not applied its whole redo log.
+func (l *logTail) checkRedo() error {
+	if !l.unapplied.Load() {
+		return nil
+	}
+	return fmt.Errorf("the server has not applied the whole redo log, so its tables may be corrupt. Use a copy that "+
+		"has all files from one moment. If the original has innodb_log_checksums = OFF, give that with --variable. "+
+		"The log says:%s", l.quote())
 }
 
 // lines returns the lines without passwords.

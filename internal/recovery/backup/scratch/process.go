@@ -179,6 +179,8 @@ func (p *process) failure() error {
 	case p.log.matches(diskFull):
 		return fmt.Errorf("%w, so %s cannot continue. %s. Its log says:%s", ErrDiskFull, p.name, freeSpace,
 			p.log.quote())
+	case p.log.unapplied.Load():
+		return fmt.Errorf("%s has ended: %w", p.name, p.log.checkRedo())
 	case p.log.corrupt.Load():
 		return fmt.Errorf("%w, and %s has ended. Its log says:%s", ErrCorruptPage, p.name, p.log.quote())
 	case p.err == nil:

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"kingbus/internal/mysql/version"
 )
@@ -88,4 +89,31 @@ func Release(text string) string {
 		name = "MariaDB"
 	}
 	return fmt.Sprintf("%s %d.%d.%d", name, v.Major, v.Minor, v.Patch)
+}
+
+// Reaches returns an error unless the program may read a file in a directory. AppArmor and SELinux can forbid that
+// whatever the permissions are. The owner must be able to enter the directory.
+func (p Program) Reaches(ctx context.Context, o Owner, dir string) (err error) {
+	trial, err := NewDir(dir, o)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, trial.Remove()) }()
+	file, option := filepath.Join(trial.Path, "my.cnf"), "init-connect=kingbus"
+	if err := o.WriteFile(file, "[mysqld]\n"+option+"\n"); err != nil {
+		return err
+	}
+	var out strings.Builder
+	err = Command{
+		Path: p.Path, Args: []string{"--defaults-file=" + file, "--print-defaults", "--datadir=" + trial.Path},
+		Owner: o, Writable: []string{trial.Path}, Stdout: &out,
+	}.Run(ctx)
+	if err == nil && !strings.Contains(out.String(), option) {
+		err = errors.New("it has ignored an option file there")
+	}
+	if err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%s cannot open files in %s. AppArmor or SELinux may forbid that, so allow this path there, "+
+			"or use one below /var/tmp: %w", p.Path, dir, err)
+	}
+	return err
 }

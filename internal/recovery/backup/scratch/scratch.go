@@ -274,12 +274,16 @@ func (s *Server) Listen() (net.Listener, error) {
 	return net.FileListener(f)
 }
 
-// Explain adds the server's log to an error if the server has died. It also recognizes a full disk.
+// Explain adds the server's log to an error if the server has died. It also recognizes a full disk. If the server
+// has not applied its redo log, the result is an error even for nil.
 func (s *Server) Explain(err error) error {
 	var told explained
 	const noSpace, tableFull, noTablespace = 1021, 1114, 3675
-	switch {
-	case err == nil || errors.As(err, &told):
+	switch redo := s.process.log.checkRedo(); {
+	case errors.As(err, &told):
+	case redo != nil:
+		return explained{errors.Join(err, redo)}
+	case err == nil:
 	case s.process.endsWithin(200 * time.Millisecond):
 		failure := s.process.failure()
 		if errors.Is(failure, ErrDiskFull) { // err is only its consequence
@@ -326,7 +330,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	if s.process.err != nil {
 		return fmt.Errorf("shut down the scratch server: %w", s.process.failure())
 	}
-	return errors.Join(RemoveFiles(s.cfg.DataDir, identityFiles...), s.Close())
+	return errors.Join(s.Explain(nil), RemoveFiles(s.cfg.DataDir, identityFiles...), s.Close())
 }
 
 // Close kills the server if it runs, and leaves its data directory. It is idempotent, and s may be nil.

@@ -106,6 +106,24 @@ func TestLog(t *testing.T) {
 	}
 }
 
+// TestLostRedo: a server that goes on without its redo log is a failure, also after the line has left the log.
+func TestLostRedo(t *testing.T) {
+	for line, lost := range map[string]bool{
+		"[ERROR] [MY-012562] [InnoDB] We scanned the log up to 100.":                      true,
+		"[ERROR] InnoDB: Page [page id: space=0] log sequence number 9 is in the future!": true,
+		"has valid header, but checksum field contains 3735928559, should be 7":           true,
+		"has valid header, but checksum field contains 12, should be 7":                   false, // a torn end
+	} {
+		s := &Server{process: &process{}}
+		for _, part := range []string{line[:len(line)-5], line[len(line)-5:], strings.Repeat("\n", 100<<10)} {
+			_, _ = s.process.log.Write([]byte(part))
+		}
+		if err := s.Explain(nil); (err != nil) != lost {
+			t.Errorf("%s: got %v", line, err)
+		}
+	}
+}
+
 // TestInherited: a manifest has these variables without encryption.
 func TestInherited(t *testing.T) {
 	for _, name := range Inherited {
