@@ -354,22 +354,25 @@ func (r *trial) cutInAlter(m *machine) {
 	r.cutOff(m)
 }
 
-// renew gives the source a new key, for which only its CA vouches.
+// renew gives the source a new key, for which only its CA vouches. The replica gets one too, or an application that
+// verifies the server could not follow a failover.
 func (r *trial) renew(*machine) {
 	caCert, caKey, err := keys.NewAuthority(time.Now())
 	must(r.t, err)
 	ca, err := keys.ParseAuthority(caCert, caKey)
 	must(r.t, err)
-	db, caFile := r.source.server, filepath.Join(r.source.disk.Dir, "data", "ca.pem") // MySQL reads it, too
-	cert, key, err := ca.Issue([]string{db.Name}, time.Now())
-	must(r.t, errors.Join(err, os.WriteFile(caFile, caCert, 0o600)))
-	reload, in := "ALTER INSTANCE RELOAD TLS", filepath.Dir(caFile)
-	if db.Server.Flavour.MariaDB() {
-		reload, in = "FLUSH SSL", "" // its paths are absolute
+	for _, m := range []*machine{r.replica, r.source} {
+		db, caFile := m.server, filepath.Join(m.disk.Dir, "data", "ca.pem") // MySQL reads it, too
+		cert, key, err := ca.Issue([]string{r.source.server.Name, r.replica.server.Name}, time.Now())
+		must(r.t, errors.Join(err, os.WriteFile(caFile, caCert, 0o600)))
+		reload, in := "ALTER INSTANCE RELOAD TLS", filepath.Dir(caFile)
+		if db.Server.Flavour.MariaDB() {
+			reload, in = "FLUSH SSL", "" // its paths are absolute
+		}
+		for _, file := range db.query("SELECT @@ssl_cert, @@ssl_key")[0] {
+			must(r.t, os.WriteFile(filepath.Join(in, file), append(cert, key...), 0o600))
+		}
+		db.query("SET sql_log_bin = 0; " + reload)
+		r.leader.node.Insist("server", "change", db.Name, "--ssl-ca", caFile)
 	}
-	for _, file := range db.query("SELECT @@ssl_cert, @@ssl_key")[0] {
-		must(r.t, os.WriteFile(filepath.Join(in, file), append(cert, key...), 0o600))
-	}
-	db.query("SET sql_log_bin = 0; " + reload)
-	r.leader.node.Insist("server", "change", db.Name, "--ssl-ca", caFile)
 }
