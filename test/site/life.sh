@@ -124,6 +124,7 @@ set_up_with_replica() {
 run_again() {
 	play setup
 	! grep ' changed=[1-9]' play.log || fail "the run has changed something: $(grep -B 3 '^changed' play.log)"
+	run r1 'systemctl start kingbus-compare'
 }
 
 has_finding() { [[ $(on k3 kingbus check) == *"$1"* ]]; }

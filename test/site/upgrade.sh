@@ -101,6 +101,8 @@ runs() {
 	await_protection
 	for name in "${nodes[@]}"; do
 		prints "$sum *" on "$name" cksum "/proc/$(property "$name" kingbus MainPID)/exe"
+		# The comparison of 0.9.0 does not find its node if the environment has a setting. run_again tries the new one.
+		[ "$1" != old.deb ] || on "$name" systemctl reset-failed 'kingbus-compare*'
 		prints '' on "$name" systemctl list-units --state failed,not-found --no-legend 'kingbus*'
 	done
 	prints "$2" ask 'r["cluster"]["format"]' status
