@@ -252,8 +252,8 @@ func (r *run) cascades(names []lexer.TableName) (list []Note) {
 		}
 		for _, k := range d.table.Parents {
 			if cause := r.cascadeCause(k); cause != "" {
-				list = append(list, Note{Code: NoteCascade, Text: fmt.Sprintf("%s. That may cascade to %s through the "+
-					"foreign key %s, and the binlog lacks such changes", cause, n, k.Name)})
+				list = append(list, Note{NoteCascade, fmt.Sprintf("%s. That may cascade to %s through the "+
+					"foreign key %s, and the binlog lacks such changes", cause, n, k.Name), true})
 			}
 		}
 	}

@@ -1,6 +1,9 @@
 package undo
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // The ways on that several refusals share. Without a node, they name none.
 
@@ -24,14 +27,31 @@ func offerNewTable(why, others string) *Offer {
 	return newOffer(why, "to get the old rows as a new table", "--new-table", others)
 }
 
-// Refusal returns the error for a plan that is not complete. searchCommand is that of an Undoer.
-func (p *Plan) Refusal(searchCommand string) error {
-	if len(p.Tables) == 0 {
+// Refusal returns the error for a plan with conflicts. searchCommand is that of an Undoer.
+func (p *Plan) Refusal(req Request, searchCommand string) error {
+	const skip, why = "--skip-changed", "no script was written: rows were changed later"
+	others := "name the later transactions too, or " + p.useBackup()
+	follows := p.RowsOverwritten() && !req.IncludeLater
+	switch back := slices.ContainsFunc(p.ChangedRows, func(r ChangedRow) bool { return r.Why == whyBack }); {
+	case follows && back:
+		others = "Otherwise, " + others
+		if len(p.Tables) > 0 {
+			others = "To undo only the other rows, which can be half of a transaction, add " + skip + " instead. " +
+				others
+		}
+		return newOffer(why, "to also undo the later changes of the same rows, and list them", IncludeLater, others)
+	case len(p.Tables) == 0:
+		others = "See what has happened to a row with `" + searchCommand + " --where`. For all old tables, " +
+			p.useBackup()
+		if follows {
+			others = "To also undo the later changes, add " + IncludeLater + " instead. " + others
+		}
 		return offerNewTable("no script was written: all rows were changed later, or the mistake is undone already",
-			"See what has happened to a row with `"+searchCommand+" --where`. For all old tables, "+p.useBackup())
+			others)
+	case follows:
+		others = "add " + IncludeLater + " instead, which also undoes their later changes. Or " + others
 	}
-	return newOffer("no script was written: rows were changed later", "to undo only the other rows", "--skip-changed",
-		"For all rows, name the later transactions too, or "+p.useBackup())
+	return newOffer(why, "to undo only the other rows", skip, "For all rows, "+others)
 }
 
 func (p *Plan) useBackup() string { return useBackups(p.RestoreTables, p.Restore) }

@@ -119,12 +119,12 @@ func (c *collector) altered(t *table, s *scan.Statement, effect scan.Effect) err
 		}
 	}
 	if c.mariaDB && !c.req.PlainSQL && effect.AddsCheck {
-		c.warn("%s has added a CHECK constraint to %s since: %.100q. The old rows may violate it, and MariaDB "+
-			"checks them only with --plain-sql", c.txName(), t, s.Masked())
+		c.doubt(DoubtCheck, "%s has added a CHECK constraint to %s since: %.100q. The old rows may violate it, and "+
+			"MariaDB checks them only with --plain-sql", c.txName(), t, s.Masked())
 	}
-	if effect.Removes {
-		c.warn("%s may have removed rows of %s since: %.100q. The script also brings back deleted rows that this "+
-			"statement would have removed", c.txName(), t, s.Masked())
+	if effect.Removes && t.deleted { // the script notices if a row of another change is gone
+		c.doubt(DoubtRemoved, "%s may have removed rows of %s since: %.100q. The script also brings back deleted "+
+			"rows that this statement would have removed", c.txName(), t, s.Masked())
 	}
 	return nil
 }

@@ -186,11 +186,9 @@ func (j *job) settleCascades(ctx context.Context, c cascades) error {
 }
 
 func (j *job) refuseCascade(why, first string, tables []lexer.TableName) error {
-	flags := IgnoreCascades
 	if j.plan.Changed > 0 && !j.req.SkipChanged {
-		flags += " --skip-changed"
 		why += fmt.Sprintf(". Also, later changes conflict with %d row changes", j.plan.Changed)
 	}
-	return &unlogged{newOffer(why, "to get back only the rows that the binlog has", flags,
+	return &unlogged{newOffer(why, "to get back only the rows that the binlog has", IgnoreCascades,
 		"For all rows, "+j.useBackup(tables...)), first}
 }

@@ -9,8 +9,9 @@ import (
 	"kingbus/internal/mysql/lexer"
 )
 
-// progressTable has a row for each script with batches. Each batch updates that row in its own transaction, so
-// it runs once. The rows alone cannot tell: the application may have deleted a restored row again.
+// progressTable has a row for each script with batches, or with a table without a key. Each batch updates that row in
+// its own transaction, so it runs once. The rows alone cannot tell: the application may have deleted a restored row
+// again, and without a key, equal rows may have been there before.
 const progressTable = "kingbus_undo"
 
 // maxOverrun is how many row changes a batch takes beyond Request.Batch to keep those of a row together.
@@ -27,9 +28,9 @@ type batch struct {
 	awaited []token
 }
 
-func (b *batch) await(t token) {
-	if b.id != "" {
-		b.awaited = append(b.awaited, t)
+func (s *script) await(t token) {
+	if s.req.Batch > 0 {
+		s.batch.awaited = append(s.batch.awaited, t)
 	}
 }
 

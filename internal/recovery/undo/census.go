@@ -146,15 +146,15 @@ type lifetime struct {
 	starts int
 }
 
-// checkLifetime warns if the IDs in a request may have selected the present transaction by chance.
+// checkLifetime adds a doubt if the IDs in a request may have selected the present transaction by chance.
 func (c *collector) checkLifetime() {
 	now := lifetime{c.tx.ServerID, c.in.Starts()}
 	if c.plan.Transactions == 1 {
 		c.lifetime = now
 	}
 	if len(c.req.Connections) > 0 && now != c.lifetime {
-		c.warn("the transactions are from several servers, or from before and after a restart. There, the same " +
-			"connection ID stands for different sessions, so check --since and --until")
+		c.doubt(DoubtConnection, "the transactions are from several servers, or from before and after a restart. "+
+			"There, the same connection ID stands for different sessions, so check --since and --until")
 	}
 }
 
@@ -164,7 +164,7 @@ func (r *reverser) planGroups() {
 	r.plan.Groups = groups[:min(len(groups), maxListed)]
 	r.plan.Unrelated = len(r.req.Connections) == 0 && unrelated(groups) // one session does many different things
 	if r.plan.Unrelated {
-		r.warn("the filters match %d groups of transactions that look unrelated, so the script may also undo good "+
-			"writes. Check the groups before you run it", len(groups))
+		r.doubt(DoubtGroups, "the filters match %d groups of transactions that look unrelated, so the script may "+
+			"also undo good writes", len(groups))
 	}
 }

@@ -78,6 +78,8 @@ func (j *job) searched(l search.Line, add func(binlog.Position) error) error {
 		return j.report(Progress{PhaseSearch, l.Progress.Done, l.Progress.Total})
 	case l.Note != nil && l.Note.Code == search.NoteBehind && j.Origin == FromArchive:
 		j.warn("%s", l.Note.Text) // the archive may be all that is left
+	case l.Note != nil && l.Note.Code == search.NoteCascade:
+		j.warn("%s", l.Note.Text) // the last pass refuses the cascades of the chosen changes
 	case l.Note != nil && l.Note.Incomplete && l.Note.Code == search.NoteBehind:
 		return &Refusal{l.Note.Text, j.whenCaughtUp()}
 	case l.Note != nil && l.Note.Incomplete && l.Note.Code == search.NoteNoColumn:

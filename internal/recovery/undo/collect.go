@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/version"
 	"kingbus/internal/storage/history"
@@ -50,7 +51,10 @@ type collector struct {
 	// unfit is the first refusal of a table. A later DDL statement is the better explanation.
 	unfit error
 	// kept counts the rows of the chosen transactions that the filters leave out, by table.
-	kept map[string]uint64
+	kept   map[string]uint64
+	splits splits
+	// vacated has the names that tables have lost since: see replacesTable.
+	vacated map[lexer.TableName]bool
 	// statements counts later transactions whose rows are unknown. statement names the first one.
 	statements uint64
 	statement  string
@@ -66,7 +70,7 @@ type preparedXA struct {
 func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 	c := &collector{
 		job: j, beginnings: beginnings.cursor(), prepared: map[string]preparedXA{}, kept: map[string]uint64{},
-		watcher: j.newWatcher(),
+		watcher: j.newWatcher(), vacated: map[lexer.TableName]bool{},
 	}
 	if err := c.advance(); err != nil {
 		return err
@@ -160,6 +164,7 @@ func (c *collector) transaction(ctx context.Context) error {
 		e, err := c.in.Event()
 		switch {
 		case errors.Is(err, io.EOF):
+			c.endSplit()
 			return cmp.Or(c.watcher.end(c.tx.Outcome == scan.Committed), c.outcome(), c.follower.end(c.tx, c.txName))
 		case err != nil:
 		case e.Statement != nil && e.Statement.Comment:
@@ -273,9 +278,13 @@ func (c *collector) query(ctx context.Context, s *scan.Statement) error {
 			return err
 		}
 	}
-	if !c.coversDDL(effect) && c.mayCascade && effect.DropsConstraint {
-		const text = "%s has dropped a constraint since: %.100q. If that was a cascading foreign key, the binlog " +
-			"lacks the rows that it has changed"
+	c.doubtTrigger(effect)
+	if !c.coversDDL(effect) && c.mayCascade && (effect.DropsConstraint || c.replacesTable(effect)) {
+		text := "%s has replaced a table since: %.100q. If the old table had"
+		if effect.DropsConstraint {
+			text = "%s has dropped a constraint since: %.100q. If that was"
+		}
+		text += " a cascading foreign key, the binlog lacks the rows that it has changed"
 		if !c.req.IgnoreCascades {
 			return c.refuseCascade(fmt.Sprintf(text, c.txName(), s.Masked()), c.plan.First.Name, nil)
 		}
@@ -320,9 +329,10 @@ func (c *collector) finish() error {
 		c.warn("the filters leave out %d row changes of %s in the same transactions. To undo them too, name the "+
 			"transactions without filters", c.kept[table], table)
 	}
+	c.doubtSplits()
 	if c.hasGap() {
-		c.warn("the source has later transactions that this binlog lacks, so later changes cannot all be named. " +
-			"Do not run the script if they have renamed or reordered columns")
+		c.doubt(DoubtGap, "the source has later transactions that this binlog lacks, so later changes cannot all be "+
+			"named. If they have renamed or reordered columns, the script writes values into the wrong ones")
 	}
 	if c.statements > 0 {
 		c.warn("%s and maybe other later transactions lack full row images, so the rows that they have "+

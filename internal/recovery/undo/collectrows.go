@@ -34,7 +34,7 @@ func (c *collector) event(ctx context.Context, e *scan.Event) error {
 	if followed {
 		return c.chosenEvent(ctx, c.tables[name], e)
 	}
-	if c.isChosen {
+	if c.isChosen && name.Table != progressTable {
 		n, _ := c.reader.Count(e.Data, e.Checksum, e.Table) // only for a warning
 		c.keep(name.Schema+"."+name.Table, max(n, 1))
 	}
@@ -63,6 +63,9 @@ func (c *collector) otherEvent(ctx context.Context, s *shape, e *scan.Event) err
 func (c *collector) keep(table string, n uint64) {
 	if _, known := c.kept[table]; c.isChosen && n > 0 && (known || len(c.kept) < maxListed/2) {
 		c.kept[table] += n
+	}
+	if n > 0 {
+		c.splits.left = table
 	}
 }
 
@@ -125,6 +128,7 @@ func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) er
 		return c.otherEvent(ctx, s, e)
 	}
 	c.spooled, c.others, t.written = true, c.others || wanted < all, t.written || e.Change != rows.Delete
+	t.deleted = t.deleted || e.Change == rows.Delete
 	c.memory.largest = max(c.memory.largest, len(e.Data), c.reader.Size())
 	picks, err := c.follower.picked()
 	if err == nil {

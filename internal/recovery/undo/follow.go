@@ -179,8 +179,8 @@ func (c *collector) checkFollowed() error {
 	}
 	for _, t := range c.chosen {
 		if t.key == nil {
-			c.warn("%s has no key, so %s cannot follow its rows. Their later changes are still conflicts", t,
-				IncludeLater)
+			c.warn("%s has no key, so %s cannot follow its rows. Their later changes are still conflicts, "+
+				"unless they cancel out", t, IncludeLater)
 		}
 	}
 	return nil

@@ -18,7 +18,8 @@ func (c *collector) needs(f *scan.Frame) bool {
 	}
 	for s := range f.Statements() {
 		effect := s.Effect()
-		if c.copier != nil || effect.DropsConstraint || c.reach != nil && len(effect.Moves) > 0 {
+		mayLoseKey := effect.DropsConstraint || effect.Drops || len(effect.Moves) > 0
+		if c.copier != nil || mayLoseKey || effect.Triggered != "" {
 			return true
 		}
 		for name := range c.tables {

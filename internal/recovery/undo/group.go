@@ -120,7 +120,7 @@ func (s *script) addToGroup(g *group, m *member) {
 		}
 		if deferred || s.survey.returns(r.similar) { // a wrong guess only moves the check to the end
 			variable = ""
-			s.batch.await(r.similar)
+			s.await(r.similar)
 		}
 		g.probe(probeKind{variable: variable, link: l}, m, r)
 	}

@@ -14,8 +14,10 @@ type judge struct {
 	needs     []need
 	histories *histories
 	survey    *survey
-	// others and skips are job.others and Request.SkipChanged.
-	others, skips bool
+	// others, skips and follows are job.others, Request.SkipChanged and Request.IncludeLater.
+	others, skips, follows bool
+	// acceptsBack says that Request.Despite has DoubtBack.
+	acceptsBack bool
 	// lost has the parents that are left out, and that can follow their children in the script.
 	lost map[token]lostParent
 	// again says that a decision of this pass is outdated.
@@ -42,6 +44,7 @@ const maxPasses = 16
 func (j *job) newJudge(ctx context.Context, s *survey) (*judge, error) {
 	g := &judge{
 		histories: &j.histories, survey: s, others: j.others, skips: j.req.SkipChanged, lost: map[token]lostParent{},
+		follows: j.req.IncludeLater, acceptsBack: slices.Contains(j.req.Despite, DoubtBack),
 	}
 	g.again = g.others && g.entries() > 0
 	d := j.newDecoder()
@@ -54,8 +57,7 @@ func (j *job) newJudge(ctx context.Context, s *survey) (*judge, error) {
 		g.again = false
 		err := j.records(ctx, func(r record) error {
 			if r.shape == nil {
-				t, n := r.effect()
-				g.later.add(t, n, r.transaction)
+				g.later.add(r.effect())
 			} else if changes, err := d.decode(r); err == nil { // the last pass reports the error
 				for i := range slices.Backward(changes) {
 					g.decide(&changes[i], r.transaction)
@@ -112,6 +114,10 @@ func (g *judge) conflict(c *change, transaction string, row *rowHistory) (v verd
 		g.needs = slices.DeleteFunc(g.needs, func(n need) bool { return n.why == whySimilar })
 	}
 	v.why, v.by = g.later.conflict(g.needs)
+	// The follower cannot choose changes without a key. If they cancel out, it need not.
+	if v.why == whyBack && (g.acceptsBack || g.follows && c.shape.key == nil) {
+		v = verdict{}
+	}
 	for _, r := range only(c.before.parents, c.after.parents) {
 		if p := g.lost[r.token.as(tokenParent)]; v.why == "" && p.at > g.later.done && p.transaction == transaction {
 			v.why, v.by = whyLost, p.by

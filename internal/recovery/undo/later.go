@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"cmp"
 	"slices"
 
 	"kingbus/internal/mysql/rows"
@@ -10,8 +11,9 @@ import (
 // stay, the newest first. A chosen change that is left out stays, too. So the changes that depend on it are
 // found in the same way.
 //
-// For most tokens, it counts how many rows with the token were added or removed. For a mark, any effect is a
-// conflict. Its count is a sum of hashes, which is 0 if the changes cancel out.
+// For most tokens, it counts how many rows with the token were added or removed. The count of a mark is a sum of
+// hashes, which is 0 if the changes cancel out. They are a conflict even then, because somebody may have meant them.
+// The exception is a row that was deleted, and inserted again with the same values, as by the undo of a later mistake.
 type later struct {
 	// watched has the tokens that chosen changes depend on.
 	watched filter
@@ -24,20 +26,46 @@ type later struct {
 }
 
 type count struct {
-	added int64
-	by    string // the oldest of the transactions
-	at    uint64 // later.done at that transaction
+	// peak is the highest value that added has had. updated says that one of the changes is an update.
+	added, peak int64
+	updated     bool
+	by          string // the oldest of the transactions
+	at          uint64 // later.done at that transaction
 }
+
+// count returns the count of one effect of a change.
+func (c *change) count(added int64, by string) count {
+	return count{added: added, peak: max(added, 0), updated: c.kind == rows.Update, by: by}
+}
+
+// then returns the sum of a count and a newer one.
+func (c count) then(newer count) count {
+	return count{
+		added: c.added + newer.added, peak: max(c.peak, c.added+newer.peak), updated: c.updated || newer.updated,
+		by: cmp.Or(c.by, newer.by),
+	}
+}
+
+// visited reports whether a row without a key was added, and removed again.
+func (c count) visited(t token) bool { return t&0x7f == tokenRow && c.added <= 0 && c.peak > 0 }
+
+// void reports whether the count of a token can cause no conflict.
+func (c count) void(t token) bool { return c.added == 0 && !t.isMark() && !c.visited(t) }
 
 // need is a condition for undoing a change.
 type need struct {
 	token token
 	// present is true if later changes must not have removed the token, and false if they must not have
-	// added it. It does not apply to a mark.
+	// added it. For a mark, it says that the row exists.
 	present bool
 	why     string
 	// unless is a mark that voids the condition, or 0.
 	unless token
+}
+
+// returned reports whether the changes of a count have only deleted the row of a need, and inserted it again.
+func (n need) returned(c count) bool {
+	return n.present && n.token.isMark() && c.added == 0 && !c.updated
 }
 
 // Reasons why a change is not undone.
@@ -70,9 +98,9 @@ func (c *change) needs(list []need) []need {
 				list = append(list, need{token: after.column(i), why: whyChanged})
 			}
 		}
-		list = append(list, need{token: after.as(tokenExists), why: whyChanged})
+		list = append(list, need{token: after.as(tokenExists), present: true, why: whyChanged})
 	case after != 0:
-		list = append(list, need{token: after.as(tokenWritten), why: whyChanged})
+		list = append(list, need{token: after.as(tokenWritten), present: true, why: whyChanged})
 	case c.kind != rows.Delete:
 		list = append(list, need{token: c.after.row, present: true, why: whyChanged},
 			need{token: c.after.row.as(tokenWritten), why: whyChanged})
@@ -160,8 +188,8 @@ func (c *change) effects(add func(token, int64)) {
 func (l *later) conflict(needs []need) (why, by string) {
 	for _, n := range needs {
 		switch c, known := l.counts[n.token]; {
-		case !known || l.has(n.unless):
-		case n.token.isMark() && c.added == 0:
+		case !known || l.has(n.unless) || n.returned(c):
+		case n.token.isMark() && c.added == 0, !n.present && c.visited(n.token):
 			why, by = whyBack, c.by // unless there is a better reason
 		case n.token.isMark(), n.present && c.added < 0, !n.present && c.added > 0:
 			return n.why, c.by
@@ -174,7 +202,7 @@ func (l *later) conflict(needs []need) (why, by string) {
 func (l *later) overwritten(needs []need, since uint64) bool {
 	return slices.ContainsFunc(needs, func(n need) bool {
 		c, known := l.counts[n.token]
-		return known && n.token&0x7f <= tokenColumn && c.at >= since
+		return known && n.token&0x7f <= tokenColumn && c.at >= since && !n.returned(c)
 	})
 }
 
@@ -185,20 +213,23 @@ func (l *later) has(mark token) bool {
 
 // stays counts a change that is not undone.
 func (l *later) stays(c *change, by string) {
-	c.effects(func(t token, n int64) { l.add(t, n, by) })
+	c.effects(func(t token, n int64) { l.add(t, c.count(n, by)) })
 }
 
-func (l *later) add(t token, n int64, by string) {
+// add counts effects that are older than all so far.
+func (l *later) add(t token, c count) {
 	if !l.watched.has(t) {
 		return
 	}
-	old, known := l.counts[t]
+	newer, known := l.counts[t]
+	c = c.then(newer)
+	c.at = l.done
 	l.full = l.full || !known && len(l.counts) >= l.limit
 	switch {
 	case l.full && !known:
-	case old.added+n == 0 && !l.full && !t.isMark():
+	case c.void(t) && !l.full:
 		delete(l.counts, t)
 	default:
-		l.counts[t] = count{old.added + n, by, l.done}
+		l.counts[t] = c
 	}
 }

@@ -13,11 +13,11 @@ func TestLaterWhenFull(t *testing.T) {
 		l.watched.add(needs[i].token)
 	}
 	a, b, c := needs[0].token, needs[1].token, needs[2].token
-	l.add(a, -1, "t5")
-	l.add(b, -1, "t4")
-	l.add(c, +1, "t3") // there is no room
-	l.add(b, +1, "t2")
-	l.add(c, -1, "t1") // it cancels t3
+	l.add(a, count{added: -1, by: "t5"})
+	l.add(b, count{added: -1, by: "t4"})
+	l.add(c, count{added: +1, by: "t3"}) // there is no room
+	l.add(b, count{added: +1, by: "t2"})
+	l.add(c, count{added: -1, by: "t1"}) // it cancels t3
 	if why, by := l.conflict(needs[:1]); why != "a" || by != "t5" || !l.full {
 		t.Errorf("the removed row: got %q by %q, full: %v", why, by, l.full)
 	}

@@ -15,7 +15,7 @@ import (
 //	   4 ID of the transaction's connection
 //	   2 length of the transaction's name, then that name
 //	   4 number of picks, then one byte for each
-//	     the event; or the token and its count, in 8 bytes each
+//	     the event; or the token, count.added and count.peak in 8 bytes each, and count.updated in 1
 type record struct {
 	shape       *shape // nil for an effect
 	checksum    binlog.Checksum
@@ -41,12 +41,20 @@ func (j *job) store(r record) error {
 }
 
 func (j *job) storeEffect(t token, c count) error {
-	data := binary.LittleEndian.AppendUint64(make([]byte, 0, 16), uint64(t))
-	return j.store(record{transaction: c.by, data: binary.LittleEndian.AppendUint64(data, uint64(c.added))})
+	data := make([]byte, 25)
+	for i, n := range [...]uint64{uint64(t), uint64(c.added), uint64(c.peak)} {
+		binary.LittleEndian.PutUint64(data[8*i:], n)
+	}
+	if c.updated {
+		data[24] = 1
+	}
+	return j.store(record{transaction: c.by, data: data})
 }
 
-func (r record) effect() (token, int64) {
-	return token(binary.LittleEndian.Uint64(r.data)), int64(binary.LittleEndian.Uint64(r.data[8:]))
+func (r record) effect() (token, count) {
+	in := binlog.Reader{Rest: r.data}
+	t := token(in.Uint(8))
+	return t, count{added: int64(in.Uint(8)), peak: int64(in.Uint(8)), updated: in.Uint(1) == 1, by: r.transaction}
 }
 
 // records calls each with the records of committed transactions, the newest first. The data of a record is valid

@@ -2,6 +2,7 @@ package undo
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
@@ -36,6 +37,9 @@ type Request struct {
 	AllowOrphans bool `json:"allow_orphans,omitempty"`
 	// NewTable writes the old rows into new tables, and undoes nothing. It works after any DDL.
 	NewTable bool `json:"new_table,omitempty"`
+	// Despite has the codes of the doubts that must not prevent a script. The code back accepts rows that were
+	// changed, and changed back.
+	Despite []string `json:"despite,omitempty"`
 	// DryRun returns only the plan.
 	DryRun bool `json:"dry_run,omitempty"`
 	Account
@@ -74,6 +78,8 @@ func (r Request) Check() error {
 		)
 	case r.IncludeLater && r.NewTable:
 		return invalid("a new table gets the old rows, and undoes nothing: leave out " + IncludeLater)
+	case slices.ContainsFunc(r.Despite, func(code string) bool { return !slices.Contains(DoubtCodes, code) }):
+		return invalid("the codes of doubts are %s", strings.Join(DoubtCodes, ", "))
 	case r.Batch < 0:
 		return invalid("a batch needs a positive number of rows, such as 1000")
 	case r.User == "" && r.Password != "":

@@ -48,13 +48,22 @@ type Plan struct {
 	// Later has each later change that is undone because of include_later, the oldest first. Tables counts them,
 	// and Transactions does not.
 	Later []LaterChange `json:"later,omitempty"`
+	// LaterCancels says that conflicts remain with include_later, but that the later changes cancel out. The code back
+	// in despite then gives the same rows without repeating those changes.
+	LaterCancels bool `json:"later_cancels,omitempty"`
 	// Split counts the transactions that have such row changes, and also some that can be undone.
 	Split uint64 `json:"split,omitempty"`
 	// Skips says that the script skips and prints the rows that have changed when it runs.
 	Skips bool `json:"skips,omitempty"`
-	// ProgressTable is the table in which the script records its batches. It is missing without batches.
+	// ProgressTable is the table in which the script records what it has committed. Only batches and tables without
+	// a key need it.
 	ProgressTable string   `json:"progress_table,omitempty"`
 	Warnings      []string `json:"warnings"`
+	// Doubts has the reasons why the script may give wrong rows. Those that despite accepts are warnings instead.
+	Doubts []Doubt `json:"doubts,omitempty"`
+	// Unsplit names all transactions with rows to undo, if the filters select only a part of some. It is missing if
+	// there are more than 20.
+	Unsplit []string `json:"unsplit,omitempty"`
 	// Packet is the max_allowed_packet that the server and the client need, in bytes.
 	Packet int `json:"packet"`
 	// Restore is the command that brings a restored backup to the moment before First.
@@ -62,7 +71,7 @@ type Plan struct {
 	// RestoreTables is the command that copies the tables of that moment from the archive's backups into new
 	// schemas. It is missing if the binlog has no GTIDs, or comes from files.
 	RestoreTables string `json:"restore_tables,omitempty"`
-	// Complete is false if the script must be discarded, because rows were changed later.
+	// Complete is false if the script must be discarded, because rows were changed later, or there are doubts.
 	Complete bool `json:"complete"`
 }
 

@@ -26,6 +26,8 @@ type reverser struct {
 	cascades       cascades
 	samples        int
 	census         census
+	// laterSum is a sum of hashes, which is 0 if the changes that the follower has chosen cancel out.
+	laterSum int64
 }
 
 func (j *job) reverse(ctx context.Context, w io.Writer) (err error) {
@@ -60,6 +62,7 @@ func (r *reverser) completePlan() {
 	r.planGroups()
 	slices.Reverse(p.Later)
 	r.warnOfLater()
+	p.LaterCancels = p.Changed > 0 && r.follower != nil && r.follower.changes > 0 && r.laterSum == 0
 	if r.later.full {
 		r.warn("the tables have more later changes than fit into %s, so some changed rows are not named. "+
 			"The script compares all rows when it runs", r.ifNode("memory-limit", "the command's memory"))
@@ -76,10 +79,6 @@ func (r *reverser) completePlan() {
 		slices.Reverse(t.plan.Samples)
 		t.planTriggers()
 		p.Tables = append(p.Tables, t.plan)
-		if t.key == nil {
-			r.warn("%s has no key, so the script cannot tell that it has run before. Run it only once: a second "+
-				"run can insert rows again, or change equal rows", t)
-		}
 	}
 	if p.Split > 0 {
 		r.warn("transactions that are undone only in part if the changed rows are skipped: %d, such as %s. "+
@@ -91,7 +90,7 @@ func (r *reverser) completePlan() {
 
 // discarded reports whether nobody will get the script.
 func (r *reverser) discarded() bool {
-	return r.plan.Changed > 0 && !r.req.SkipChanged || r.cascades.why != ""
+	return r.plan.Changed > 0 && !r.req.SkipChanged || r.cascades.why != "" || len(r.plan.Doubts) > 0
 }
 
 // read handles a record of the spool.
@@ -100,8 +99,7 @@ func (r *reverser) read(ctx context.Context, rec record) error {
 		return err
 	}
 	if rec.shape == nil {
-		t, n := rec.effect()
-		r.later.add(t, n, rec.transaction)
+		r.later.add(rec.effect())
 		return nil
 	}
 	if rec.transaction != r.record.transaction {
@@ -146,6 +144,10 @@ func (r *reverser) undo(ctx context.Context, c *change) error {
 	if r.plan.Transactions > 1 && len(r.req.Transactions) == 0 && r.inversion == nil && !c.later && !c.shape.cascaded {
 		r.census.add(c)
 	}
+	if c.later {
+		before, after := c.keys()
+		r.laterSum += int64(after)*c.after.hash - int64(before)*c.before.hash
+	}
 	r.checkCascades(c)
 	if v.why == "" {
 		r.count(c)
@@ -175,7 +177,7 @@ func (r *reverser) count(c *change) {
 		for _, i := range c.columns.written {
 			t.updated[i]++
 		}
-		if _, key := c.keys(); c.byColumn() && r.later.has(key.as(tokenWritten)) {
+		if _, key := c.keys(); c.byColumn() && r.later.counts[key.as(tokenWritten)].added != 0 {
 			t.plan.WrittenSince++
 			c.stamped = nil
 		}

@@ -162,8 +162,8 @@ func (j *job) splitRows(why, instead string) error {
 	if j.follower != nil && j.follower.changes > 0 {
 		return &Refusal{why + ", so a row could be undone only in part", instead + "leave out " + IncludeLater}
 	}
-	j.warn("%s. So if one change of such a row has a conflict, the script may still undo the newer ones. To avoid "+
-		"that, %sundo one transaction at a time, the newest first", why, instead)
+	j.doubt(DoubtPartial, "%s. So if one change of such a row has a conflict, the script may still undo the newer "+
+		"ones. To avoid that, %sundo one transaction at a time, the newest first", why, instead)
 	j.histories.spans, j.histories.open = nil, 0
 	return nil
 }

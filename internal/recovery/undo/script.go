@@ -228,9 +228,6 @@ func (s *script) header() {
 		s.print("-- It changes all its rows or none.\n")
 	}
 	s.print("-- It has row data, so keep it private.\n")
-	if s.locksGaps {
-		s.print("-- Run it only once. In a table without a key, it cannot tell that it has run before.\n")
-	}
 	s.print("-- Transactions: %d\n", s.plan.Transactions)
 	if s.follower != nil {
 		s.print("-- Later changes of the same rows: %d\n", s.follower.changes)
@@ -273,7 +270,7 @@ func (s *script) prologue() {
 	} else if !s.req.PlainSQL {
 		s.run(s.require("@@rbr_exec_mode = 'STRICT'", "rbr_exec_mode must be STRICT"))
 	}
-	if s.req.Batch > 0 {
+	if s.req.Batch > 0 || s.locksGaps {
 		s.run(s.createProgress())
 	}
 	s.pass()
@@ -320,8 +317,11 @@ func (s *script) startTransaction() {
 			"EXECUTE kingbus")
 	}
 	statements = append(statements, "START TRANSACTION", "SAVEPOINT kingbus_undo")
-	if s.req.Batch > 0 {
+	if s.batch.id != "" {
 		statements = append(statements, s.loadProgress()...)
+	}
+	if s.batch.id != "" && s.req.Batch == 0 {
+		statements = append(statements, s.require("@kingbus_batches = 0", "this script has run before"))
 	}
 	s.guard(statements...)
 	for _, t := range s.chosen {
@@ -419,10 +419,10 @@ func (s *script) endTransaction(ctx context.Context) {
 	})
 	s.err = cmp.Or(s.err, err)
 	s.final.reset()
-	switch {
-	case s.req.Batch > 0:
+	if s.batch.id != "" {
 		s.guard(s.batch.save())
-	case s.req.SkipChanged && s.decided > 0:
+	}
+	if s.req.Batch == 0 && s.req.SkipChanged && s.decided > 0 {
 		// A second run would bring back restored rows that were deleted on purpose. @kingbus_found counts the
 		// rows that have their old values already.
 		s.guard(s.require(fmt.Sprintf("@kingbus_skipped + GREATEST(@kingbus_found, 1) <= %d", s.decided+s.plan.Changed),
@@ -477,7 +477,8 @@ func changedMessage(t *table) string {
 	if t.key == nil {
 		return "a row of " + t.String() + " was changed later. Run kingbus undo again. If it names no row: use a backup"
 	}
-	return "a row of " + t.String() + " was changed later. Run kingbus undo again with --skip-changed"
+	return "a row of " + t.String() + " was changed later. Run kingbus undo again with " + IncludeLater +
+		" or --skip-changed"
 }
 
 func inexactMessage(t *table) string {

@@ -40,8 +40,8 @@ type table struct {
 	// identity has the columns by which a server finds a row. It is nil if updates are undone as whole rows.
 	identity []int
 	updated  []uint64 // for each column, the updates that the script undoes
-	// written says that a chosen change is no delete.
-	written bool
+	// written says that a chosen change is no delete, and deleted that one is.
+	written, deleted bool
 	// counted says that the guards only count rows: the script only inserts the images of the binlog.
 	// A group with skipped rows compares digests all the same, to find those that are back already.
 	counted bool

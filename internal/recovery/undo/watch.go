@@ -75,7 +75,7 @@ func (w *watcher) addOther(ctx context.Context, s *shape, e *scan.Event, by func
 		w.fill(&c, 0)
 		c.effects(func(t token, n int64) {
 			if w.err == nil && w.watched.has(t) {
-				w.current[t] = count{added: w.current[t].added + n, by: by()}
+				w.current[t] = w.current[t].then(c.count(n, by()))
 			}
 		})
 	}
@@ -130,10 +130,10 @@ func (w *watcher) end(committed bool) error {
 	}
 	for t, c := range w.current {
 		old := w.settled[t]
-		if old.added == 0 && !t.isMark() {
+		if old.void(t) {
 			old.by = ""
 		}
-		w.settled[t] = count{added: old.added + c.added, by: cmp.Or(old.by, c.by)}
+		w.settled[t] = old.then(c)
 	}
 	w.current = map[token]count{}
 	return nil

@@ -16,18 +16,18 @@ func TestWatcherSums(t *testing.T) {
 	defer j.spool.close()
 	w := j.newWatcher()
 	for i := range 1001 {
-		w.current[token(0).as(tokenWritten)] = count{added: 1, by: fmt.Sprint("t", i)}
+		w.current[token(0).as(tokenWritten)] = count{added: 1, peak: 1, by: fmt.Sprint("t", i)}
 		if err := w.end(i < 1000); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var got []count
 	err = j.records(t.Context(), func(r record) error {
-		_, n := r.effect()
-		got = append(got, count{added: n, by: r.transaction})
+		_, c := r.effect()
+		got = append(got, c)
 		return nil
 	})
-	if err != nil || len(got) != 1 || got[0] != (count{added: 1000, by: "t0"}) {
+	if err != nil || len(got) != 1 || got[0] != (count{added: 1000, peak: 1000, by: "t0"}) {
 		t.Errorf("the spool has %v, %v", got, err)
 	}
 }

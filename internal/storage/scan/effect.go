@@ -59,6 +59,8 @@ type Effect struct {
 	Drops bool
 	// DropsConstraint means that ALTER TABLE drops what may be a foreign key. AddsCheck means that it adds a CHECK.
 	DropsConstraint, AddsCheck bool
+	// Triggered is the table of CREATE TRIGGER, without its schema. It is not among Tables.
+	Triggered string
 	// Unknown means that the statement was not understood, and may change any table.
 	Unknown bool
 	// Alter is nil unless the statement is DDL that is known to keep the columns of its tables.
@@ -268,6 +270,10 @@ func (p *parser) definition(verb string) {
 		p.Alter = new(Alter)
 		p.skipTo("ON")
 		p.table()
+	case "TRIGGER":
+		if rest := *p; verb == "CREATE" && rest.skipTo("ON") != "" {
+			p.Triggered = rest.table().Table
+		}
 	case "DATABASE", "SCHEMA":
 		p.Accept("IF EXISTS", "IF NOT EXISTS")
 		p.Database = p.schema

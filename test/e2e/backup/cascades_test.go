@@ -303,7 +303,7 @@ func (u *undoer) filters() {
 	want := u.dump("shop", shopTables...)
 	u.commit("INSERT INTO users VALUES (0, 'Al', NULL)", "INSERT INTO items VALUES (1, 0, NULL)")
 	deleted := u.commit("DELETE FROM users WHERE id IN (0, 1)")
-	u.restore(deleted, "--table", "shop.users", "--where", "id=1", "--skip-changed")
+	u.restore(deleted, "--table", "shop.users", "--where", "id=1", "--skip-changed", "--despite=split")
 	u.undone(want)
 	u.restore(u.commit("UPDATE users SET name = 'Bob' WHERE id = 2"), "--batch", "1")
 	u.undone(want)

@@ -56,7 +56,12 @@ func (s *site) testAltered(t *testing.T) {
 				e.refused(e.T, c.args(mistake), "--plain-sql")
 				return
 			}
-			wrong, script := e.rows(), e.script(e.T, c.args(mistake)...)
+			args := c.args(mistake)
+			if strings.Contains(later.clauses, "DROP PARTITION") {
+				e.refused(e.T, args, "may have removed rows", "--despite removed")
+				args = append(args, "--despite=removed")
+			}
+			wrong, script := e.rows(), e.script(e.T, args...)
 			undone := e.record(e.T, func() { e.apply(e.T, c, script) })
 			e.wantSame("SELECT * FROM orders ORDER BY id", "SELECT * FROM twin ORDER BY id")
 			e.apply(e.T, c, e.script(e.T, c.args(undone)...)) // this needs full and true row images
@@ -66,7 +71,8 @@ func (s *site) testAltered(t *testing.T) {
 	s.example(t, "a mistake before and after ADD COLUMN", orders, func(e *example) {
 		e.write("UPDATE orders SET amount = 0; ALTER TABLE orders ADD a INT DEFAULT 2 FIRST; DELETE FROM orders")
 		e.apply(e.T, client{via: viaStdin},
-			e.script(e.T, "--table", e.schema+".orders", "--kind", "update,delete", "--where", "id=2"))
+			e.script(e.T, "--table", e.schema+".orders", "--kind", "update,delete", "--where", "id=2",
+				"--despite=groups,split"))
 		e.wantRows("orders 2 2 two 20")
 	})
 	s.example(t, "members reordered", "CREATE TABLE t (a ENUM('x', 'y')); INSERT INTO t VALUES (1)", func(e *example) {

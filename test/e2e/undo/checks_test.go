@@ -21,8 +21,7 @@ func (s *site) testChecks(t *testing.T) {
 		e.write("ALTER TABLE orders ADD CHECK (amount > 10)")
 		c := client{via: viaStdin, plain: s.maria}
 		if s.maria {
-			r, _ := e.undo(e.T, gtids(mistake)...)
-			names(e.T, r, "warning", "CHECK constraint", "--plain-sql")
+			e.refused(e.T, gtids(mistake), "CHECK constraint", " --plain-sql\n", "--despite check")
 		}
 		e.reject(e.T, c, e.script(e.T, c.args(mistake)...))
 	})

@@ -136,7 +136,7 @@ func (s *site) testReusedID(t *testing.T) {
 		names(e.T, e.deletes(0, "users", "--pause=10m"), want)
 		names(e.T, command(e.T, 0, []string{"binlog", "search", mistake, "--pause=10m", "--server", s.source.Socket,
 			"--user=root"}), want)
-		names(e.T, e.kingbus(0, "undo", "--connection=4242"), "before and after a restart")
+		names(e.T, e.kingbus(1, "undo", "--connection=4242"), "before and after a restart", "--despite connection")
 	})
 }
 

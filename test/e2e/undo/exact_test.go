@@ -80,7 +80,8 @@ func (s *site) testSelection(t *testing.T) {
 		INSERT INTO b VALUES (3, 1); DELETE a, b FROM a JOIN b USING (id) WHERE id = 1; COMMIT`
 	for _, c := range [][2]string{{"a", "a 1 0; a 2 0; b 2 1; b 3 1"}, {"b", "a 2 1; a 3 1; b 1 0; b 2 0"}} {
 		s.bothScripts(t, "only the table "+c[0], two, func(e *example, how client) {
-			e.apply(e.T, how, e.script(e.T, how.args(e.write(both), "--table", e.schema+"."+c[0])...))
+			args := how.args(e.write(both), "--table", e.schema+"."+c[0], "--despite=split")
+			e.apply(e.T, how, e.script(e.T, args...))
 			e.wantRows(c[1])
 		})
 	}

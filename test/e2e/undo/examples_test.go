@@ -50,6 +50,8 @@ func TestExamples(t *testing.T) {
 		run("orphans", s.testOrphans)
 		run("triggers", s.testTriggers)
 		run("groups", s.testGroups)
+		run("doubts", s.testDoubts)
+		run("two mistakes", s.testTwoMistakes)
 		run("whole rows", s.testWholeRows)
 		run("round trips", s.testRoundTrips)
 		run("shortcuts", s.testShortcuts)
@@ -111,6 +113,9 @@ func (e *example) rowsIn(c *mysqltest.Session) string {
 	e.Helper()
 	var lines []string
 	for _, table := range query(e.T, c, "USE "+e.schema+"; SHOW TABLES") {
+		if table[0] == "kingbus_undo" {
+			continue
+		}
 		for _, row := range query(e.T, c, "SELECT * FROM "+table[0]) {
 			lines = append(lines, table[0]+" "+strings.Join(row, " "))
 		}

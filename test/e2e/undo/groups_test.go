@@ -28,10 +28,11 @@ func (s *site) testGroups(t *testing.T) {
 			e.write("UPDATE t SET " + c.good + " WHERE id = 29")
 			e.write("UPDATE t SET " + c.good + " WHERE id = 30")
 			r, script := e.undo(e.T, filters...)
-			names(e.T, r, "warning: the filters match 2 groups", "update "+e.schema+".t (unit price)\n")
+			names(e.T, r, "groups: the filters match 2 groups", "--despite groups",
+				"update "+e.schema+".t (unit price)\n")
 			shell := repair{T: e.T, site: s, home: s.dir}
 			shell.shell(0, regexp.MustCompile(`(?m)^  kingbus undo .*`).FindString(r.output))
-			e.apply(e.T, client{via: viaStdin}, strings.TrimSuffix(script, ".sql")+"-largest.sql")
+			e.apply(e.T, client{via: viaStdin}, script)
 			sums := query(e.T, e.source, "SELECT SUM(`unit price`), SUM(stock) FROM "+e.schema+".t")[0]
 			if got := strings.Join(sums, " "); got != c.want {
 				e.Errorf("the sums are %s, want %s", got, c.want)

@@ -73,8 +73,8 @@ func (s *site) testHalfRows(t *testing.T) {
 		mistake := e.write("UPDATE t SET v = 0")
 		later := e.write("UPDATE t SET v = 7 WHERE id = 1")
 		e.refused(e.T, c.args(mistake, undo.IncludeLater, "--batch=2"), "give --skip-changed instead of --batch")
-		names(e.T, e.kingbus(0, append([]string{"undo", "--batch=2"}, gtids(append(mistake, later...))...)...),
-			"warning: the changes of some rows are too far apart")
+		names(e.T, e.kingbus(1, append([]string{"undo", "--batch=2"}, gtids(append(mistake, later...))...)...),
+			"partial: the changes of some rows are too far apart")
 		e.script(e.T, c.args(mistake, both...)...)
 	})
 	s.example(t, "a parent that is not restored", orders+items(""), func(e *example) {

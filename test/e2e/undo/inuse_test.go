@@ -32,7 +32,7 @@ func (s *site) testInUse(t *testing.T) {
 			DELETE FROM t WHERE id = 1; UPDATE t SET v = 0`))
 		e.refused(e.T, mistake, "id=1  changed, and changed back  "+later[0],
 			"id=2  changed, and changed back  "+later[1],
-			"only in part", "\n  kingbus undo --out ", mistake[1]+" --skip-changed\n")
+			"only in part", "\n  kingbus undo --out ", mistake[1]+" --include-later\n", "--skip-changed")
 		e.apply(e.T, client{via: viaStdin}, e.script(e.T, append(mistake, later...)...))
 		e.wantRows(want)
 	})

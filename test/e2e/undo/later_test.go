@@ -95,7 +95,7 @@ func (s *site) testSkipChanged(t *testing.T) {
 }
 
 // testTwice: a second run of a script changes nothing, and the command writes no second script. In a table
-// without a key, a script cannot tell its own rows from equal ones. There, command and script must warn.
+// without a key, the rows cannot tell that, because equal ones may have been there before.
 func (s *site) testTwice(t *testing.T) {
 	s.bothScripts(t, "twice", orders, func(e *example, c client) {
 		want := e.rows()
@@ -106,12 +106,19 @@ func (s *site) testTwice(t *testing.T) {
 		e.refused(e.T, args, undone[0].gtid)
 		e.wantRows(want)
 	})
-	s.example(t, "twice without a key", keyless, func(e *example) {
-		r, script := e.undo(e.T, gtids(e.write("DELETE FROM t LIMIT 1"))...)
-		names(e.T, r, "warning", "only once")
-		text, err := os.ReadFile(script)
-		must(e.T, err)
-		names(e.T, result{output: string(text)}, "only once")
+	for _, mistake := range []string{"DELETE FROM t LIMIT 1", "INSERT INTO t VALUES (2)", "UPDATE t SET a = 1"} {
+		s.bothScripts(t, "twice without a key: "+mistake, keyless, func(e *example, c client) {
+			want, script := e.rows(), e.script(e.T, c.args(e.write(mistake))...)
+			e.apply(e.T, c, script)
+			c.via = viaForce
+			names(e.T, e.run(e.T, c, script), "NOTHING IS CHANGED: this script has run before")
+			e.wantRows(want)
+		})
+	}
+	s.example(t, "deleted on purpose without a key", keyless, func(e *example) {
+		mistake := gtids(e.write("DELETE FROM t WHERE a = 2"))
+		e.write("INSERT INTO t VALUES (2); DELETE FROM t WHERE a = 2")
+		e.refused(e.T, mistake, "a=2  changed, and changed back")
 	})
 }
 

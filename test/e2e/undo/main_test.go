@@ -15,6 +15,7 @@ var (
 	busyCases = flag.Int("busy-cases", 6, "further cases of TestProperty for each flavour, with concurrent writers")
 	families  = flag.Int("families", 2, "further cases of TestProperty for each flavour, with reused keys of parents")
 	undos     = flag.Int("undos", 60, "random cases of TestRowsTogether for each flavour")
+	series    = flag.Int("series", 5, "further cases of TestRowsTogether for each flavour, with several mistakes")
 	flavours  = flag.String("flavours", "", "flavours with commas between them, such as mysql-8.4,mariadb-11.8; "+
 		"by default, each test has its own list")
 	everyCut  = flag.Bool("every-cut", false, "interrupt scripts after each statement, and not only after some")

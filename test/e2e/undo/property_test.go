@@ -279,7 +279,8 @@ func (c *trial) makeMistake() []string {
 	}
 	c.note("the transactions of the mistake are %v", logged)
 	p.g.Shuffle(len(logged), func(i, j int) { logged[i], logged[j] = logged[j], logged[i] })
-	recent := []string{"--table", p.prefix + "*.*", "--since", began.Add(-time.Second).UTC().Format(time.RFC3339)}
+	recent := []string{"--table", p.prefix + "*.*", "--since", began.Add(-time.Second).UTC().Format(time.RFC3339),
+		"--despite=groups,split"}
 	switch p.selection {
 	case byGTID:
 		return gtids(logged)
@@ -290,7 +291,8 @@ func (c *trial) makeMistake() []string {
 	case byValue:
 		return append(recent, "--kind", "update,delete", "--where", fmt.Sprintf("z=%d", victims))
 	case byTime:
-		return []string{"--since", began.Format(time.RFC3339Nano), "--until", time.Now().Format(time.RFC3339Nano)}
+		return []string{"--since", began.Format(time.RFC3339Nano), "--until", time.Now().Format(time.RFC3339Nano),
+			"--despite=groups"}
 	}
 	var positions []string
 	for _, tx := range logged {

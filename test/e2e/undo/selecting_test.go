@@ -85,8 +85,14 @@ func (s *site) testConditions(t *testing.T) {
 		names(e.T, e.deletes(0, "texts", "--where", `v='App\Models'`), "delete  id=1")
 	})
 	s.example(t, "rows that the binlog lacks", orders+items("ON DELETE CASCADE"), func(e *example) {
+		e.write("DELETE FROM items WHERE id = 11")
+		e.deletes(0, "items") // no parent has changed so far
 		mistake := e.write("DELETE FROM orders; TRUNCATE items")
-		r := e.deletes(0, "items")
+		code := 8
+		if e.logsCascades() {
+			code = 0
+		}
+		r := e.deletes(code, "items")
 		names(e.T, r, "TRUNCATE in "+mistake[1].gtid)
 		if strings.Contains(r.output, mistake[0].gtid+" has deleted rows of") == e.logsCascades() {
 			e.Errorf("the note about the cascade: %v", r)

@@ -126,7 +126,10 @@ var printedFile = regexp.MustCompile(`undo-\d+\.sql`)
 
 var gtidInEvent = regexp.MustCompile(`[0-9a-f-]{36}:\d+|\b\d+-\d+-\d+`)
 
-// record returns the transactions that the source logs while do runs.
+// createsProgress matches the DDL with which a script may begin.
+var createsProgress = regexp.MustCompile(`CREATE TABLE IF NOT EXISTS \S+\.kingbus_undo `)
+
+// record returns the transactions that the source logs while do runs, except those of createsProgress.
 func (s *site) record(t *testing.T, do func()) (logged []transaction) {
 	t.Helper()
 	first, pos, _ := strings.Cut(s.end(t), ":")
@@ -138,6 +141,8 @@ func (s *site) record(t *testing.T, do func()) (logged []transaction) {
 		for _, e := range query(t, s.source, fmt.Sprintf("SHOW BINLOG EVENTS IN '%s' FROM %s", file[0], pos)) {
 			if e[2] == "Gtid" {
 				logged = append(logged, transaction{gtidInEvent.FindString(e[5]), e[0] + ":" + e[1]})
+			} else if createsProgress.MatchString(e[5]) {
+				logged = logged[:len(logged)-1]
 			}
 		}
 		pos = "4"

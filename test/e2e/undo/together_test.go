@@ -55,6 +55,7 @@ func TestRowsTogether(t *testing.T) {
 			t.Logf("%6d  %s", counts[name], name)
 		}
 		s.testTogether(t)
+		t.Run("several mistakes", func(t *testing.T) { s.testSeveralMistakes(t, base) })
 	})
 }
 

@@ -24,25 +24,31 @@ Name the transactions by GTID, GTID set or position, or give the filters of
 a transaction, so that only its matching rows are undone.
 
 Filters can also match the good writes of your application. So the plan sorts the matches into
-groups of similar transactions. If the groups look unrelated, it warns you, and prints the
-command that undoes only the group with the largest transaction.
+groups of similar transactions. If the groups look unrelated, the command writes no script, and
+prints the command that undoes only the group with the largest transaction. It also writes none
+if the filters select only a part of a transaction, or if it has another doubt about the result.
+--despite accepts a doubt by its code.
 
 Run the script at the source (your primary): mysql < FILE. It is one transaction, restores each
 value exactly, and fires no triggers. It undoes an UPDATE only in the columns that this has
 changed, so later writes to other columns stay. Any other later change of a row is a conflict,
 and with --whole-rows, every later change is. If the command finds conflicts, it lists them, and
-writes no script. If the script finds one when it runs, it changes nothing.
+writes no script. If the script finds one when it runs, it changes nothing. A row that was
+deleted, and inserted again with the same values, is no conflict. A value that was changed and
+changed back is one, unless you give --despite back. Undo several mistakes one by one, the newest
+first.
 
 An application often overwrites a damaged row again. --include-later also undoes all later
 changes of the same rows, so that these rows are as before the mistake. The plan lists each of
 those changes, because they may be somebody's good work. Other rows that the later transactions
 have changed stay as they are.
 
-For a table that is in use, give --skip-changed. The script then skips the rows with conflicts,
-and prints them with their old and new values. It undoes all changes of a row, or none. With
---batch, it also commits in small transactions, to keep locks short. It records the finished
-batches in a new table, kingbus_undo, beside the first table that it changes. So you can run it
-again to continue after an interruption.
+The other choice is --skip-changed. The script then skips the rows with conflicts, and prints them
+with their old and new values. It undoes all changes of a row or none, but it can undo half of a
+transaction. With --batch, it also commits in small transactions, to keep locks short. It records
+the finished batches in a new table, kingbus_undo, beside the first table that it changes. So you
+can run it again to continue after an interruption. A script for a table without a key records
+its run there, too, so that a second run changes nothing. Both need the privilege CREATE.
 
 ` + restoreCascadesHelp + `
 
@@ -67,12 +73,13 @@ func undoCommand(p cli.Process) *cobra.Command {
 		Short: "Write a script that reverses transactions, such as a wrong DELETE",
 		Long:  undoHelp,
 		Example: `  kingbus undo 3e11fa47-71ca-11e1-9e33-c80aa9429562:1234 --out undo.sql    # then: mysql < undo.sql
-  kingbus undo 0-1-100 0-1-107 --table shop.orders --out undo.sql          # MariaDB, only one table
+  kingbus undo 0-1-100 0-1-107 --out undo.sql                              # MariaDB
+  kingbus undo 0-1-100 --where id=42 --despite split --out undo.sql        # only one of its rows
   kingbus undo binlog.000042:1355 --skip-changed --out undo.sql
   kingbus undo 0-1-100 --restore-cascades --out undo.sql                   # with the child rows
   kingbus undo 0-1-100 --server db1 --user root --out undo.sql             # without a node
   kingbus undo --table shop.orders --since 30m --kind delete               # only print the plan
-  kingbus undo --table shop.orders --since 1h --where id=42 --plain-sql --user admin --out undo.sql`,
+  kingbus undo --table shop.orders --since 1h --min-rows 100 --plain-sql --user admin --out undo.sql`,
 		Args: cobra.ArbitraryArgs,
 	}
 	var req undo.Request
@@ -99,9 +106,10 @@ func undoCommand(p cli.Process) *cobra.Command {
 	out := cli.JSONFlag(cmd, p)
 	origin := originFlags(cmd, p, "account at --server, or with which the node reads the tables' definitions")
 	cascades := cascadeFlags(cmd, out, origin)
+	despite := cli.DespiteFlag(cmd, p, undo.DoubtCodes...)
 	cli.StrictFlag(cmd, "the plan has warnings, or rows that the script skips")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		req.DryRun = !flags.Changed("out")
+		req.DryRun, req.Despite = !flags.Changed("out"), despite.Accepted()
 		if req.Transactions, err = transactionArgs(origin.takeFiles(args)); err != nil {
 			return err
 		}
@@ -125,7 +133,7 @@ func undoCommand(p cli.Process) *cobra.Command {
 		req.User, req.Password = origin.server.User, origin.server.Password
 		ctx, stop := untilSignal(cmd.Context())
 		defer stop()
-		err = runUndo(ctx, cascades, origin, out, req, *file)
+		err = runUndo(ctx, cascades, despite, out, req, *file)
 		if api.HasCode(err, api.CodeBadRequest) {
 			return cli.WithCode(cli.ExitUsage, err)
 		}
@@ -144,16 +152,17 @@ type Undone struct {
 	Cascades *cascade.Found `json:"cascades,omitempty"`
 }
 
-var errRowsChanged = errors.New("rows were changed later")
+var errDiscarded = errors.New("the plan is not complete")
 
 // runUndo writes the script, and prints its plan.
 func runUndo(
-	ctx context.Context, c *cascadeUndo, origin *binlogOrigin, out cli.Printer, req undo.Request, file string,
+	ctx context.Context, c *cascadeUndo, despite *cli.Despite, out cli.Printer, req undo.Request, file string,
 ) (err error) {
+	origin := c.origin
 	var result Undone
 	receive := func(w io.Writer) (err error) {
 		if result.Plan, err = c.undo(ctx, req, w, out.Process.Stderr); err == nil && !result.Complete {
-			return errRowsChanged
+			return errDiscarded
 		}
 		return err
 	}
@@ -162,7 +171,7 @@ func runUndo(
 	} else if result.Size, err = cli.WriteNew(file, receive); err == nil {
 		result.File = file
 	}
-	if err != nil && !errors.Is(err, errRowsChanged) {
+	if err != nil && !errors.Is(err, errDiscarded) {
 		return err
 	}
 	result.Cascades = c.found
@@ -173,7 +182,16 @@ func runUndo(
 	if err := out.Result(result, undoText(result, origin)); err != nil || result.Complete {
 		return err
 	}
-	return &api.Error{Failure: admin.UndoFailure(result.Refusal(origin.searchCommand()))}
+	if len(result.Doubts) > 0 { // other transactions have other conflicts, so the doubts come first
+		return refuseDoubts(despite, origin.cmd.Flags(), result.Plan)
+	}
+	if result.LaterCancels {
+		flags := origin.cmd.Flags()
+		command, _ := undoWith(flags, append(flags.Args(), "--despite="+undo.DoubtBack), []string{"include-later"})
+		return errors.New("no script was written: the later changes cannot be undone without those of other rows. " +
+			"But they cancel out, as a mistake and its undo do. To undo the mistake alone, run:\n  " + command)
+	}
+	return &api.Error{Failure: admin.UndoFailure(result.Refusal(req, origin.searchCommand()))}
 }
 
 // undo lets the node write a script to w, and shows the progress.

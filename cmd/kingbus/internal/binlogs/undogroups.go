@@ -3,7 +3,6 @@ package binlogs
 import (
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,16 +52,55 @@ func groupChanges(g undo.Group) string {
 	return strings.Join(list, ", ")
 }
 
+// refuseDoubts returns the error for a plan with doubts. It begins with a command that avoids them, if there is one.
+func refuseDoubts(despite *cli.Despite, flags *pflag.FlagSet, plan undo.Plan) error {
+	var reasons []cli.Reason
+	for _, d := range plan.Doubts {
+		reasons = append(reasons, cli.Reason(d))
+	}
+	has := func(code string) bool {
+		return slices.ContainsFunc(reasons, func(r cli.Reason) bool { return r.Code == code })
+	}
+	better := ""
+	switch {
+	case has(undo.DoubtGroups) && len(plan.Groups) > 0:
+		better = groupAdvice(flags, plan.Groups[0])
+	case has(undo.DoubtSplit) && len(plan.Unsplit) > 0:
+		command, _ := undoWith(flags, plan.Unsplit, slices.Concat(transactionFilters, rowFilters))
+		better = "To undo the whole transactions, run this instead:\n  " + command
+	case has(undo.DoubtSplit):
+		better = "To undo the whole transactions, name them with @FILE, and give no filters."
+	case has(undo.DoubtCheck):
+		better = "To let the server check the rows, run this instead:\n  " + despite.Command(nil, "--plain-sql")
+	}
+	return despite.RefuseFor(better, reasons...)
+}
+
+// The flags that select whole transactions, and those that also select within one.
+var (
+	transactionFilters = []string{"since", "until", "min-rows", "connection"}
+	rowFilters         = []string{"table", "kind", "statement", "where"}
+)
+
 // groupAdvice returns the user's command for only one group, after a line that introduces it. The command names
 // the group's transactions. If these are too many, it has narrower filters.
 func groupAdvice(flags *pflag.FlagSet, g undo.Group) string {
-	text, words := "If only the first group is the mistake, run this instead:", slices.Clone(g.Names)
-	replaced := []string{"since", "until", "min-rows", "connection"}
+	text, words, replaced := "If only the first group is the mistake, run this instead:", g.Names, transactionFilters
 	if len(words) == 0 {
 		text = "If only the first group is the mistake, run this instead, and check its groups:"
 		words, replaced = groupFilters(g)
 	}
-	own, same := len(words), 0
+	command, differs := undoWith(flags, words, replaced)
+	if !differs {
+		return "If only some groups are the mistake, add --where or --until, or name the transactions with @FILE."
+	}
+	return text + "\n  " + command
+}
+
+// undoWith returns an undo with some arguments, and with the user's flags except the replaced ones. differs says that
+// one of the arguments is new.
+func undoWith(flags *pflag.FlagSet, args, replaced []string) (command string, differs bool) {
+	words, same := append([]string{"undo"}, args...), 0
 	flags.Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
@@ -70,12 +108,9 @@ func groupAdvice(flags *pflag.FlagSet, g undo.Group) string {
 		}
 		for _, value := range values {
 			switch word := "--" + f.Name + "=" + value; {
-			case slices.Contains(words[:own], word):
+			case slices.Contains(args, word):
 				same++
 			case slices.Contains(replaced, f.Name):
-			case f.Name == "out": // the first script exists
-				ext := filepath.Ext(value)
-				words = append(words, strings.TrimSuffix(word, ext)+"-largest"+ext)
 			case f.Value.Type() == "bool" && value == "true":
 				words = append(words, "--"+f.Name)
 			default:
@@ -83,10 +118,7 @@ func groupAdvice(flags *pflag.FlagSet, g undo.Group) string {
 			}
 		}
 	})
-	if same >= own {
-		return "If only some groups are the mistake, add --where or --until, or name the transactions with @FILE."
-	}
-	return text + "\n  " + cli.Printable(cli.WithFlags(append([]string{"undo"}, words...), ""))
+	return cli.Printable(cli.WithFlags(words, "")), same < len(args)
 }
 
 // groupFilters returns filters that all rows of a group pass, and the names of the flags that they replace.

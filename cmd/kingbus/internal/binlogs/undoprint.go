@@ -64,15 +64,12 @@ func undoText(u Undone, origin *binlogOrigin) string {
 	if more := u.Changed - uint64(len(u.ChangedRows)); more > 0 {
 		fmt.Fprintf(w, "and %d more\n", more)
 	}
-	if u.RowsOverwritten() && !origin.given("include-later") {
+	if u.Complete && u.RowsOverwritten() && !origin.given("include-later") {
 		fmt.Fprintf(w, "To also undo the later changes of the same rows, add %s. The plan then lists them.\n",
 			undo.IncludeLater)
 	}
 	printGroups(w, u.Plan)
 	_ = w.Flush() // a builder never fails
-	if u.Unrelated && len(u.Groups) > 0 {
-		fmt.Fprintf(&b, "They look unrelated. %s\n", groupAdvice(origin.cmd.Flags(), u.Groups[0]))
-	}
 	switch {
 	case u.File != "":
 		fmt.Fprintf(&b, "\nwrote %s (%s). Nothing is changed until you run it at the source:\n  %s",
@@ -82,8 +79,8 @@ func undoText(u Undone, origin *binlogOrigin) string {
 				"To keep them, add >> skipped.tsv")
 		}
 		if u.ProgressTable != "" {
-			fmt.Fprintf(&b, "\nAfter an interruption, run it again. It keeps its progress in the table %s, "+
-				"which you can drop in the end.", cli.Printable(u.ProgressTable))
+			fmt.Fprintf(&b, "\nAfter an interruption, run it again. It repeats nothing, because it keeps its progress "+
+				"in the table %s. You can drop that table when you delete the script.", cli.Printable(u.ProgressTable))
 		}
 	case u.Complete:
 		b.WriteString("\nno script was written: add --out FILE")

@@ -60,6 +60,9 @@ func (v despiteValue) Set(text string) error {
 // Accept accepts some codes.
 func (d *Despite) Accept(codes ...string) { d.accepted = append(d.accepted, codes...) }
 
+// Accepted returns the accepted codes, for a node that applies them.
+func (d *Despite) Accepted() []string { return d.accepted }
+
 // Pin makes the printed command use other arguments instead of a flag whose meaning changes with time, like --to 2h.
 func (d *Despite) Pin(flag string, instead ...string) { d.pinned, d.pin = flag, instead }
 
@@ -69,13 +72,20 @@ func (d *Despite) Open(reasons ...Reason) []Reason {
 }
 
 // Refuse returns nil if all reasons are accepted. Otherwise, the error has the command that accepts them.
-func (d *Despite) Refuse(reasons ...Reason) error {
+func (d *Despite) Refuse(reasons ...Reason) error { return d.RefuseFor("", reasons...) }
+
+// RefuseFor is Refuse with a better way on, which comes first. That is a text for people, or "".
+func (d *Despite) RefuseFor(better string, reasons ...Reason) error {
 	open := d.Open(reasons...)
 	if len(open) == 0 {
 		return nil
 	}
+	ways := "\nTo accept that, run:\n  "
+	if better != "" {
+		ways = "\n" + better + "\nTo accept the risk, run:\n  "
+	}
 	return WithCode(ExitFailed, errors.New("nothing was changed, because the result may be wrong:"+reasonLines(open)+
-		"\nTo accept that, run:\n  "+d.Command(open)))
+		ways+d.Command(open)))
 }
 
 // Ask is Refuse, but at a terminal, the operator can accept the reasons by typing their codes.

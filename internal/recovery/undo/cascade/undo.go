@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -58,7 +57,8 @@ func (u Undo) Run(ctx context.Context, req undo.Request, emit func(undo.Line) er
 		return err
 	})
 	// The rows of cascades resolve no conflict, unless they lead to further later changes.
-	if err != nil || plan.Changed > 0 && !req.IncludeLater && (!plan.Skips || len(plan.Tables) == 0) {
+	conflicts := plan.Changed > 0 && !req.IncludeLater && (!plan.Skips || len(plan.Tables) == 0)
+	if err != nil || conflicts || len(plan.Doubts) > 0 {
 		return nil, err
 	}
 	// The archive must also have each DDL that the definitions reflect. So it has to catch up once more.
@@ -123,8 +123,7 @@ func (u Undo) Advise(ctx context.Context, req undo.Request, first string, plain 
 			"here: %s", plain.Next, restoreCascades, strings.ReplaceAll(backup.Explain(obstacle).Error(), "`", "")),
 			plain.Flags}
 	}
-	others := slices.DeleteFunc(strings.Fields(plain.Flags), func(f string) bool { return f == undo.IgnoreCascades })
-	flags := strings.Join(append([]string{restoreCascades}, others...), " ")
+	flags := restoreCascades
 	if req.DryRun { // the restore is too much work for a plan alone
 		flags += " --out undo.sql"
 	}
