@@ -80,7 +80,7 @@ func TestCommandsCountBackups(t *testing.T) {
 	const passed = "passed: restored in 1m30s, 2 of 2 tables equal"
 	start(verdict.RestorableBackups)
 	shows(0, []string{"status"}, "2023-11-14 22:13:22 to", passed)
-	shows(0, direct("backup", "list"), m.ID, "last proven", passed)
+	shows(0, direct("backup", "list"), m.ID, "last tested", passed)
 	shows(0, direct("backup", "list", "--json"), `"last_proven"`)
 	shows(0, direct("backup", "pin", m.ID), "stays until")
 	shows(0, direct("backup", "unpin", m.ID, "--dry-run"), "would lose its pin")

@@ -240,7 +240,7 @@ func (s *Server) refuseLoss(ctx context.Context, want roster.Switch, facts verdi
 	}
 	switch {
 	case facts.Linked && !want.Force:
-		why, want.Force = why+". The source answers: use `kingbus source switch`, which loses no writes", true
+		why, want.Force = why+". The source answers: use `kingbus switchover NAME`, which loses no writes", true
 	case !facts.Linked && facts.MayHaveMore():
 		why += ". If you can, start the source, which loses nothing"
 	}

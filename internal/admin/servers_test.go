@@ -155,9 +155,9 @@ func TestFailoverRefusesLoss(t *testing.T) {
 	s := newServer(t, st, exporter{})
 	s.cfg.Servers = readyServers{s.cfg.Servers}
 	for body, want := range map[string]string{
-		`{"failover":true}`:                         "`kingbus source failover --despite loss`",
-		`{"failover":true,"dry_run":true}`:          "`kingbus source failover --despite loss`",
-		`{"failover":true,"force":true,"to":"db2"}`: "`kingbus source failover db2 --despite loss --force`",
+		`{"failover":true}`:                         "`kingbus failover --despite loss`",
+		`{"failover":true,"dry_run":true}`:          "`kingbus failover --despite loss`",
+		`{"failover":true,"force":true,"to":"db2"}`: "`kingbus failover db2 --despite loss --force`",
 		`{"failover":true,"despite":["loss"]}`:      "",
 	} {
 		w := send(s, "POST", "/api/v1/source/switch", "application/json", body)

@@ -48,7 +48,7 @@ func TestOwnCrashAdvice(t *testing.T) {
 	c := Case{Name: "db1", Rebuilds: true}
 	c.Relaxed.ID = "id" + OwnCrash
 	next := crashedRelaxed(&c)[0].Next
-	if strings.Contains(next, "source switch") || !strings.Contains(next, "`kingbus status`") {
+	if strings.Contains(next, "kingbus switchover") || !strings.Contains(next, "`kingbus status`") {
 		t.Errorf("the advice is %q", next)
 	}
 }

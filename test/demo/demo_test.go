@@ -220,7 +220,7 @@ func TestPictures(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
-	for name, want := range map[string]string{"status.svg": "nothing is lost", "source-lost.svg": "source failover"} {
+	for name, want := range map[string]string{"status.svg": "nothing is lost", "source-lost.svg": "kingbus failover"} {
 		text, err := os.ReadFile(filepath.Join(folder, name))
 		if err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s lacks %q (%v)", name, want, err)

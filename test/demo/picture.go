@@ -56,7 +56,7 @@ func (d *demo) takePictures(ctx context.Context) error {
 	}
 	d.source.Kill()
 	defer d.work.cancel() // otherwise close would wait until the writers give up on the source
-	leader, err = d.awaitLeader(ctx, func(_, next string) bool { return strings.Contains(next, "source failover") })
+	leader, err = d.awaitLeader(ctx, func(_, next string) bool { return strings.Contains(next, "kingbus failover") })
 	if err != nil {
 		return err
 	}

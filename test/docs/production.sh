@@ -85,7 +85,7 @@ after_drills() {
 		[ $SECONDS -lt $deadline ] || fail "$page: the nodes do not see the backup"
 		sleep 1
 	done
-	[[ $(on k3 kingbus backup list) == *passed* ]] || fail "$page: no backup has passed a test"
+	[[ $(on k3 kingbus backup list) == *'  tested  '* ]] || fail "$page: no backup has passed a test"
 	for host in db1 r1 k3; do
 		on $host runuser -u kingbus -- kingbus config check /etc/kingbus/kingbus.yaml >>/mnt/log ||
 			fail "$page: the node $host would not start again"

@@ -119,7 +119,7 @@ backups() {
 	prints '*restored* and [1-9]* transaction*' journal "$1" kingbus-backup
 	# 444 is landlock_create_ruleset. If the kernel has it, the unit must not hide it.
 	if perl -e 'exit(syscall(444, 0, 0, 1) < 2)'; then lacks Landlock journal "$1" kingbus-backup; fi
-	prints '*passed*passed*' on "$3" runuser -u kingbus -- kingbus backup list
+	prints '*  tested  *passed*' on "$3" runuser -u kingbus -- kingbus backup list
 }
 
 backup_timer() {

@@ -51,7 +51,7 @@ var (
 	OpResumeFailover = action("DELETE /api/v1/source/failover-pause", "resumeFailover", MayChange,
 		"End the pause of automatic failover, if there is one")
 	OpCheck = read[check.Report]("GET /api/v1/check", "check", MayLook,
-		"Whether commits are safe, and failover, recovery and CDC would work; with all obstacles and their fixes")
+		"Whether commits are safe, and failover, recovery and CDC would work; with all findings and their fixes")
 	OpListAcceptedFindings = read[health.Accepted]("GET /api/v1/accepted-findings", "listAcceptedFindings", MayLook,
 		"The findings that operators have accepted")
 	OpAcceptFinding = exchange[AcceptFinding, health.Findings](

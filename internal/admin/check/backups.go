@@ -71,14 +71,14 @@ func (f *findings) backups(s *backups.Summary, source string) {
 		f.block(aboutBackups(health.Finding{
 			ID: "backup_test_failed", Brief: "backup test failed",
 			Text: "the last test of the backups " + s.Test.Outcome() +
-				". Retention keeps the last proven backup and all binlog after it",
+				". Retention keeps the last tested backup and all binlog after it",
 			Next: "the output of " + failed + " has the cause. Fix it, " + create + ", and test again",
 		}))
 	} else if s.Untested && !s.Failed() {
 		f.warn(aboutBackups(health.Finding{
 			ID: "backup_untested", Brief: "backups are not tested", Next: "run " + test + " on the backup machine",
 			Text: "no test of a backup has passed within the time of backup-overdue. Retention keeps the last " +
-				"proven backup and all binlog after it",
+				"tested backup and all binlog after it",
 		}))
 	}
 	if s.Old {

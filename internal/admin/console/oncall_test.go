@@ -172,8 +172,8 @@ func TestBackupsPage(t *testing.T) {
 		}
 		shows(inspect.BackupList{}, errors.New(tagged), "could not be listed", "check the store", "-no backups yet")
 		shows(inspect.BackupList{URL: "dir"}, nil, "no backups yet", "create --from db:3306 --config /k.yaml Copy")
-		shows(someBackups(), inspect.ErrUncertain, "may be wrong", "b149 ✓ test passed", "2 of 2 tables equal",
-			"b148 ! test FAILED", "corrupt ! not tested · restores NOTHING "+tagged, "b146 not tested",
+		shows(someBackups(), inspect.ErrUncertain, "may be wrong", "b149 ✓ tested", "2 of 2 tables equal",
+			"b148 ! FAILED", "corrupt ! untested · restores NOTHING "+tagged, "b146 untested",
 			"begun unfinished", "has 50 more", "-b49 ")
 		if n := a.asked.Load(); n != 3 {
 			t.Errorf("the archive was read %d times", n)

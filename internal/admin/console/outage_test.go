@@ -111,7 +111,7 @@ func TestNoMajority(t *testing.T) {
 	s.st.Archive = &upload.Status{Error: "no leader is known, and only the leader archives"}
 	s.check(t, bad, "Applications cannot write since 1970-01-01 00:31:20 UTC, for 2 min", "without n2 and n3",
 		"systemctl start kingbus Copy 5 related problems", "No other problems", "n1 ! voter, no leader is known",
-		"Archive not known without a leader", "-up to date", "-source failover")
+		"Archive not known without a leader", "-up to date", "-kingbus failover")
 }
 
 func TestDeadSource(t *testing.T) {
@@ -119,7 +119,7 @@ func TestDeadSource(t *testing.T) {
 	s.unlink(source.StateRetrying)
 	s.st.Source.Error, s.st.Source.Facts.Ending = "dial tcp db:3306: connect: connection refused", verdict.EndCrash
 	s.events = []journal.Event{{Time: time.Unix(1990, 0), Kind: journal.SourceLost, Cause: s.st.Source.Error}}
-	s.check(t, bad, "for 10 s The source has crashed", "kingbus source failover --instance shop Copy",
+	s.check(t, bad, "for 10 s The source has crashed", "kingbus failover --instance shop Copy",
 		"No other problems", "Cause: db:3306 refuses connections")
 }
 
@@ -130,7 +130,7 @@ func TestDuringFailover(t *testing.T) {
 	f := s.st.Source.Facts
 	f.Stopped, f.Switching, f.Promoting = true, true, true
 	s.sw = &roster.Switch{Failover: true, To: "db2", Step: roster.StepFollow}
-	s.check(t, bad, "kingbus ends the switch by itself", "step: follow", "-source start", "-source failover")
+	s.check(t, bad, "kingbus ends the switch by itself", "step: follow", "-source start", "-kingbus failover")
 }
 
 func TestFormerSource(t *testing.T) {

@@ -32,7 +32,7 @@ func TestOverview(t *testing.T) {
 		{"a follower, and the source is lost", func(st *api.Status) {
 			follower(st)
 			st.Source.Error, st.Source.NextStep = "connection refused", "start it"
-		}, []string{"! not connected", "(connection refused)", "What to do: start it", "source failover"},
+		}, []string{"! not connected", "(connection refused)", "What to do: start it", "kingbus failover"},
 			[]string{"db1 ✓ connected", "db:3306 ✓ connected"}},
 		{"a former leader", func(st *api.Status) {
 			follower(st)

@@ -108,7 +108,7 @@ func applyLag(l fleet.Listed) string {
 func (t topology) judgeServer(b *box, l fleet.Listed) {
 	rejoin := []action{t.action("Make it a replica again", "server", "rejoin", l.Name)}
 	idle := l.State != nil && !l.State.Replicating
-	dry := t.action("Check a switch", "source", "switch", l.Name, "--dry-run")
+	dry := t.action("Check a switch", "switchover", l.Name, "--dry-run")
 	switch {
 	case t.switching():
 		b.State, b.Level = "switch in progress", ""
@@ -147,7 +147,7 @@ func (t topology) judgeServer(b *box, l fleet.Listed) {
 		if len(l.Warnings) > 0 {
 			dry.Result += ", but: " + strings.Join(l.Warnings, "; ")
 		}
-		b.Actions = []action{dry, t.action("Make it the source", "source", "switch", l.Name)}
+		b.Actions = []action{dry, t.action("Make it the source", "switchover", l.Name)}
 	}
 }
 

@@ -164,7 +164,7 @@ func (m *Monitor) stallObjection() error {
 	f.Stalled, f.Promoting, f.NoCandidate = true, false, "" // the failover checks the servers again
 	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
 		return fmt.Errorf("commits hang, and kingbus does not replace the source by itself: %s. To go on: "+
-			"`kingbus source failover --force%s`", cmp.Or(v.Obstacle, v.Text), f.DespiteFlag())
+			"`kingbus failover --force%s`", cmp.Or(v.Obstacle, v.Text), f.DespiteFlag())
 	}
 	return nil
 }

@@ -236,7 +236,7 @@ func (m *Monitor) Objection() error {
 	if v := verdict.Of(f).Failover; v.Code != verdict.FailoverReady {
 		why := cmp.Or(v.Obstacle, v.Text)
 		return fmt.Errorf("the source is lost, and kingbus does not replace it by itself: %s. To go on: %s", why,
-			cmp.Or(v.Next, "`kingbus source failover"+f.DespiteFlag()+"`"))
+			cmp.Or(v.Next, "`kingbus failover"+f.DespiteFlag()+"`"))
 	}
 	return nil
 }

@@ -329,7 +329,7 @@ func (c candidates) successor() (to, advice string) {
 	case len(unfit) > 0:
 		return "", checkNetwork + "Another node reaches the source, but cannot lead yet: " + strings.Join(unfit, ", ")
 	case len(unable) > 0:
-		return "", "check that the source runs and accepts connections. If it is lost, `kingbus source failover" +
+		return "", "check that the source runs and accepts connections. If it is lost, `kingbus failover" +
 			c.despite + "` makes another server the source. These nodes cannot follow it either: " +
 			strings.Join(unable, ", ")
 	}

@@ -51,7 +51,7 @@ func TestSuccessor(t *testing.T) {
 		{"one of two reaches it", members{n2, n3}, answers{"n2": false, "n3": true}, "n3", ""},
 		{"both reach it", members{n2, n3}, answers{"n2": true, "n3": true}, "n2", ""},
 		{"nobody reaches it", members{n2, n3}, answers{"n2": false, "n3": false}, "",
-			"If it is lost, `kingbus source failover` makes another server the source. " +
+			"If it is lost, `kingbus failover` makes another server the source. " +
 				"These nodes cannot follow it either: n2, n3"},
 		{"full disk", members{full, n3}, answers{"n2": true, "n3": false}, "", "n2 has a full disk"},
 		{"behind", members{behind, n3}, answers{"n2": true}, "", "n2 has not caught up"},

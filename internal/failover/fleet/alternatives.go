@@ -52,7 +52,7 @@ func (a Alternatives) Advise(p source.Problem) string {
 	case !a.Others, p.PowerLoss, p.Kind == source.KindDiskFull, p.Kind == source.KindUpgrade:
 		return p.Action
 	case a.Member != "":
-		return "first try another member of the cluster: `kingbus source switch " + input.Shell(a.Member) +
+		return "first try another member of the cluster: `kingbus switchover " + input.Shell(a.Member) +
 			" --promoted`. To stay at this one, " + p.Action
 	case p.Kind == source.KindLostHistory:
 		return "do not fail over to a replica of kingbus, which lacks these transactions too. If the binlog of " +
@@ -62,7 +62,7 @@ func (a Alternatives) Advise(p source.Problem) string {
 	if a.ByTool {
 		failover = "stop it, so that your failover tool or its cluster replaces it"
 	} else if a.Replica != "" {
-		failover = "`kingbus source failover " + input.Shell(a.Replica) + " --force" + a.Despite +
+		failover = "`kingbus failover " + input.Shell(a.Replica) + " --force" + a.Despite +
 			"` promotes a replica with all commits that kingbus has, but without those that only the source has"
 	}
 	const lost = "the source has lost its data by accident, "

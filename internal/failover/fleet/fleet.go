@@ -190,4 +190,4 @@ func (f *Fleet) Promotes(uuid string) bool {
 
 // ForceAdvice ends the refusal of a switch because of a source that answers.
 const ForceAdvice = "If it has lost its data, or if its commits hang, for example on a full disk, " +
-	"`kingbus source failover --force` replaces it"
+	"`kingbus failover --force` replaces it"

@@ -51,7 +51,7 @@ func TestAlternatives(t *testing.T) {
 	behind := source.Problem{Kind: source.KindBehind, Diverged: true}
 	denied := source.Problem{Kind: source.KindLogin, Err: &wire.Error{Code: wire.ErAccessDenied}}
 	purged := source.Problem{Kind: source.KindLostHistory, Diverged: true}
-	const own, failover = "own step", "kingbus source failover r1 --force"
+	const own, failover = "own step", "kingbus failover r1 --force"
 	for _, tc := range []struct {
 		Alternatives
 		problem source.Problem
@@ -76,7 +76,7 @@ func TestAlternatives(t *testing.T) {
 		{Alternatives{Others: true, Replica: "r1", Manual: "why"}, source.Problem{PowerLoss: true}, []string{own}},
 		{Alternatives{Others: true}, behind, []string{"kingbus server list", own}},
 		{Alternatives{Others: true, ByTool: true, Replica: "r1"}, behind, []string{own}},
-		{Alternatives{Others: true, Member: "g3"}, purged, []string{"kingbus source switch g3 --promoted", own}},
+		{Alternatives{Others: true, Member: "g3"}, purged, []string{"kingbus switchover g3 --promoted", own}},
 	} {
 		tc.problem.Action = "`" + own + "`"
 		next := tc.Advise(tc.problem)

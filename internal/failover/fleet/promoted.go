@@ -89,7 +89,7 @@ func chooseWritable(list []Listed, followed source.Node, linked bool) (name, why
 			names = append(names, l.Name)
 		}
 		return "", fmt.Sprintf("%s accept writes, and are not members of one cluster. Choose one with "+
-			"`kingbus source switch NAME --promoted`", strings.Join(names, ", "))
+			"`kingbus switchover NAME --promoted`", strings.Join(names, ", "))
 	}
 	for _, l := range writable {
 		reason := l.unfit(followed, several)
@@ -110,7 +110,7 @@ func oneCluster(list []Listed) bool {
 // unfit returns why kingbus does not follow a server that accepts writes, or "". several means that
 // other members of its cluster accept writes, too.
 func (l Listed) unfit(followed source.Node, several bool) string {
-	byHand := ". `kingbus source switch " + input.Shell(l.Name) + " --promoted` follows it anyway"
+	byHand := ". `kingbus switchover " + input.Shell(l.Name) + " --promoted` follows it anyway"
 	switch p := l.node.Unfit(followed); {
 	case l.late:
 		return "its binlog begins after the last transaction that kingbus has"
@@ -122,7 +122,7 @@ func (l Listed) unfit(followed source.Node, several bool) string {
 		return "it lacks transactions that kingbus has: " + l.Lacks.Line() + ". Wait until it has applied them, " +
 			"or let it replicate them from kingbus"
 	case several && followed.Cluster != "" && l.state.Member.Cluster != followed.Cluster:
-		return "it is not in the Galera cluster of the source. `kingbus source switch " + input.Shell(l.Name) +
+		return "it is not in the Galera cluster of the source. `kingbus switchover " + input.Shell(l.Name) +
 			" --promoted` chooses it"
 	case several && l.state.Member.Unsynced != "":
 		return l.state.Member.Unsynced + byHand

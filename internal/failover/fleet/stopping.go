@@ -18,7 +18,7 @@ import (
 const stoppingTime = 5 * time.Minute
 
 var errStopping = errors.New("it is about to stop; that ends with its restart, or after five minutes. " +
-	"If it keeps running and the source is lost, name it in `kingbus source failover NAME`")
+	"If it keeps running and the source is lost, name it in `kingbus failover NAME`")
 
 // AnnounceStop records that a server is about to stop. It is not reopened then, and only a failover in which an
 // operator names it promotes it.

@@ -156,7 +156,7 @@ func (p *plan) refuseRestart(future *service.Options) {
 		p.refuse(refusal + "the commits of the source wait for this replica: first lower the setting acknowledge")
 	case s.source && s.managed() && p.waits && !p.handsOver && !p.startsHandover && !p.inSecondStep(start):
 		p.refuse(
-			refusal + "it is the source, and has no handover: first run `kingbus source switch` with " +
+			refusal + "it is the source, and has no handover: first run `kingbus switchover NAME` with " +
 				"another server, or follow docs/restart.md#other-setups",
 		)
 	}

@@ -301,7 +301,7 @@ var cases = []struct {
 	},
 	{
 		"restart that would fail over", true, nil,
-		[]change{given, restart, followed, func(f *facts) { f.NoHandover = true }}, "REFUSED|source switch",
+		[]change{given, restart, followed, func(f *facts) { f.NoHandover = true }}, "REFUSED|kingbus switchover",
 	},
 	{
 		"restart in a switchover", true, nil,

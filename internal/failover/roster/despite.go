@@ -123,9 +123,9 @@ func (s *Switch) Offer(refused error, server string, codes ...string) error {
 	if s.Promoted || len(codes) == 0 || slices.Contains(costs, "") {
 		return refused
 	}
-	words, usual := []string{"kingbus source switch"}, SwitchoverTime
+	words, usual := []string{"kingbus switchover"}, SwitchoverTime
 	if s.Failover {
-		words, usual = []string{"kingbus source failover"}, FailoverTime
+		words, usual = []string{"kingbus failover"}, FailoverTime
 	}
 	add := func(wanted bool, word string) {
 		if wanted {

@@ -38,7 +38,7 @@ func (f roleFacts) role() semisync.Role {
 		return semisync.RoleAcknowledge
 	case f.stored != semisync.RoleUndecided:
 		return f.stored
-	case f.managed && f.failover == variable.FailoverOff: // `kingbus source failover` promotes
+	case f.managed && f.failover == variable.FailoverOff: // `kingbus failover` promotes
 		return semisync.RoleAcknowledge
 	}
 	return semisync.RoleUndecided

@@ -55,7 +55,7 @@ func (u *upkeep) keepCA(ctx context.Context, s mysqlctl.Server, last *caState) e
 		return nil
 	}
 	u.log.Warn("a replica no longer verifies the nodes, because it cannot", "server", s.Name,
-		"error", st.Channel["Last_IO_Error"], "next_step", "see the remark nodes_unverified of `kingbus check`")
+		"error", st.Channel["Last_IO_Error"], "next_step", "see the finding nodes_unverified of `kingbus check`")
 	if !trying {
 		return nil
 	}

@@ -117,14 +117,14 @@ func fitsSource(failover bool, from mysqlctl.Server, probe error) error {
 	case source.IsFull(probe): // the error has the next step
 		return fmt.Errorf("the source runs, but has no free connection: %w", probe)
 	case failover && probe == nil:
-		return fmt.Errorf("the source, %s, answers: use `kingbus source switch`, which loses no writes. %s",
+		return fmt.Errorf("the source, %s, answers: use `kingbus switchover NAME`, which loses no writes. %s",
 			from.Name, fleet.ForceAdvice)
 	case failover && wire.Alive(probe):
 		return fmt.Errorf("the source is not lost, but it refuses kingbus: %w; fix this, or add --force", probe)
 	case !failover && wire.Alive(probe):
 		return fmt.Errorf("the source refuses kingbus: %w; fix this first", probe)
 	case !failover && probe != nil:
-		return fmt.Errorf("the source does not answer: %w; if it is lost, use `kingbus source failover`", probe)
+		return fmt.Errorf("the source does not answer: %w; if it is lost, use `kingbus failover`", probe)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func newMigrationScene(t *testing.T) *stopScene {
 func (s *stopScene) stays(step roster.Step, code string, want ...string) {
 	s.t.Helper()
 	sw := s.r.run(s.t, roster.Switch{To: "db2"})
-	for _, text := range append(want, "`kingbus source switch db2 --despite "+code+"`") {
+	for _, text := range append(want, "`kingbus switchover db2 --despite "+code+"`") {
 		if sw.Step != roster.StepFailed || sw.Took[len(sw.Took)-1].Step != step || !strings.Contains(sw.Error, text) {
 			s.t.Errorf("got %+v, want %q", sw, text)
 		}

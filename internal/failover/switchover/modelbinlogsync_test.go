@@ -383,7 +383,7 @@ func (w *world) crashedReturns(ctx context.Context, source *machine) {
 		source.dirty, source.holes = false, true
 		powerCycle(source)
 	})
-	w.syncs(source, "kingbus source switch")
+	w.syncs(source, "kingbus switchover")
 	w.expectSource(source, "after its return")
 	w.locked(func() { source.quiet = true })
 	sw := w.finish(ctx, roster.Switch{To: w.replicas(source, func(*machine) {})[0].Name, Seconds: 10})

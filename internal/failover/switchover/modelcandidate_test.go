@@ -198,7 +198,7 @@ func (w *world) overruled(ctx context.Context, source *machine) {
 	want := roster.Switch{To: to.Name, Failover: true, Seconds: 60}
 	const both = " --despite errant_transactions,replication`"
 	for _, want.Despite = range [][]string{nil, {health.Replication}, {health.ErrantTransactions}} {
-		w.refused(ctx, want, "`kingbus source failover "+to.Name+both)
+		w.refused(ctx, want, "`kingbus failover "+to.Name+both)
 	}
 	w.expect(time.Since(began) < 30*time.Second, "the operator has waited for the automatic attempt")
 	want.Despite = []string{health.ErrantTransactions, health.Replication}

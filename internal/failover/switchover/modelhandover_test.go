@@ -113,7 +113,7 @@ func (w *world) stopAndWait(ctx context.Context, source *machine) {
 	for _, n := range w.members {
 		s := verdict.Summarize(n.monitor.Facts(), verdict.Situation{})
 		w.expect(s.Writes.Code == verdict.WritesBlocked && strings.Contains(s.Failover.Text, "erp@%") &&
-			strings.Contains(s.Writes.Next, "`kingbus source failover`"), "%s says %+v", n.name, s.Verdict)
+			strings.Contains(s.Writes.Next, "`kingbus failover`"), "%s says %+v", n.name, s.Verdict)
 	}
 }
 

@@ -58,7 +58,7 @@ func (w *world) zoneRefusesSwitchover(ctx context.Context, source *machine) {
 	to := w.zones(source, "time_zone=+09:00", "time_zone=+01:00")[0]
 	w.locked(func() { source.quiet = true })
 	want := roster.Switch{To: to.Name, Seconds: 10}
-	w.refused(ctx, want, "`kingbus source switch "+to.Name+" --despite other_settings`")
+	w.refused(ctx, want, "`kingbus switchover "+to.Name+" --despite other_settings`")
 	w.expect(w.leaderVerdict().Failover.Code == verdict.FailoverReady, "%+v", w.leaderVerdict().Failover)
 	want.Despite = []string{health.OtherSettings}
 	sw := w.finish(ctx, want)

@@ -170,7 +170,7 @@ func (w *world) shortAfterCrash(ctx context.Context, source *machine) {
 		source.dirty, source.holes = false, true
 		powerCycle(source)
 	})
-	w.syncs(source, "kingbus source switch")
+	w.syncs(source, "kingbus switchover")
 	set := w.snapshot(source, 2*time.Second)
 	w.locked(func() { source.reboot(set, true) })
 	w.staysShort(ctx, source, "has not seen that the source has crashed")

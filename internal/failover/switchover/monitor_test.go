@@ -255,7 +255,7 @@ func testSemiSyncOffWithoutLink(t *testing.T) {
 	w.one.mu.Unlock()
 	w.wants(t, "was turned off")
 	w.end <- verdict.EndCrash
-	w.wants(t, "`kingbus source failover --despite loss`")
+	w.wants(t, "`kingbus failover --despite loss`")
 	w.afterCrash.Store(true)
 	w.wants(t, "")
 	if loss := w.Verdict().Loss; loss.Code != verdict.LossPossible {

@@ -237,7 +237,7 @@ func errUnfollowed(sw *roster.Switch) error {
 	if sw.Failover {
 		return err
 	}
-	return fmt.Errorf("%w. Only without such a replica, `kingbus source failover %s --force` returns to the old "+
+	return fmt.Errorf("%w. Only without such a replica, `kingbus failover %s --force` returns to the old "+
 		"source without losing confirmed commits. Do not turn semi-sync off before that", err, old)
 }
 

@@ -35,10 +35,10 @@ func (f Facts) DespiteFlag() string {
 }
 
 // failover returns the command that replaces a lost source, in backquotes.
-func (f Facts) failover() string { return "`kingbus source failover" + f.DespiteFlag() + "`" }
+func (f Facts) failover() string { return "`kingbus failover" + f.DespiteFlag() + "`" }
 
 // forced is failover for a source that answers.
-func (f Facts) forced() string { return "`kingbus source failover --force" + f.DespiteFlag() + "`" }
+func (f Facts) forced() string { return "`kingbus failover --force" + f.DespiteFlag() + "`" }
 
 // replacesAfterCrash reports whether a crash allows an automatic failover, although the source is not known to wait
 // for kingbus.

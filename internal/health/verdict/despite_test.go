@@ -35,7 +35,7 @@ func TestUnacceptedLoss(t *testing.T) {
 		tc.Managed, tc.Candidate = true, "r"
 		s := Summarize(tc.Facts, Situation{})
 		said := fmt.Sprintf("%s %s %s", s.Writes.Next, s.Writes.Command, s.Failover.Next)
-		commands, flags := strings.Count(said, "kingbus source failover"), strings.Count(said, "--despite loss`")
+		commands, flags := strings.Count(said, "kingbus failover"), strings.Count(said, "--despite loss`")
 		if (tc.UnacceptedLoss() != "") != tc.refused || s.Failover.DespiteLoss != tc.refused ||
 			tc.refused && (flags != commands || flags == 0 && tc.Ending != EndUnknown) || !tc.refused && flags > 0 {
 			t.Errorf("%s: the refusal is %q, and the advice %q", name, tc.UnacceptedLoss(), said)

@@ -184,7 +184,7 @@ func failoverCommand(v Failover, f Facts) string {
 		f.Ending == EndShutdown || f.Unwatched || f.Emergency || f.runsAgain() || f.UnacceptedLoss() != "" {
 		return ""
 	}
-	return "kingbus source failover"
+	return "kingbus failover"
 }
 
 // replacement returns the next step for a source whose process has ended.

@@ -40,7 +40,7 @@ func TestSummarize(t *testing.T) {
 		"cut off, crash":     {crashed, Situation{Leaderless: cutOff}, "unknown unknown unknown", "repair the network"},
 		"crash":              {crashed, Situation{}, "blocked nothing ready", "by itself"},
 		"crash, manual": {
-			func(f *Facts) { crashed(f); f.Auto = false }, Situation{}, "blocked nothing manual", "source failover",
+			func(f *Facts) { crashed(f); f.Auto = false }, Situation{}, "blocked nothing manual", "kingbus failover",
 		},
 		"shutdown": {
 			func(f *Facts) { f.Linked, f.Ending = false, EndShutdown }, Situation{}, "blocked possible blocked",

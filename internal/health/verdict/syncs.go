@@ -59,7 +59,7 @@ func CrashedSource(source, candidate string) string {
 	if candidate == "" {
 		return source + " has crashed, and needs a copy. First start a replica that can take over"
 	}
-	return source + " has crashed, and needs a copy. Run `kingbus source switch " + input.Shell(candidate) +
+	return source + " has crashed, and needs a copy. Run `kingbus switchover " + input.Shell(candidate) +
 		"`, after which kingbus rebuilds it"
 }
 

@@ -28,7 +28,7 @@ func (p *Plan) ProofText() string {
 	text := "the backup is untested"
 	switch p.Proof.Backup {
 	case backups.TestPassed:
-		text = "the backup has passed a test"
+		text = "the backup is tested"
 	case backups.TestDoubted:
 		text = "the backup has a doubt that its test could not remove"
 	case backups.TestFailed:
@@ -38,9 +38,9 @@ func (p *Plan) ProofText() string {
 	case p.Left == 0:
 		return text
 	case p.Proof.Binlog:
-		return text + "; the binlog to replay is proven"
+		return text + "; the binlog to replay is tested"
 	case !until.IsZero():
-		return text + "; the binlog is proven only up to " + until.UTC().Format(time.DateTime) + " UTC"
+		return text + "; the binlog is tested only up to " + until.UTC().Format(time.DateTime) + " UTC"
 	}
-	return text + "; no test has proven the binlog to replay"
+	return text + "; the binlog to replay is untested"
 }

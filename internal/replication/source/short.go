@@ -26,7 +26,7 @@ func explainShort(f *facts, s standing, refusal error) {
 
 // FailoverAction returns the Action of a Problem with PowerLoss, whose failover has further flags.
 func (p *Problem) FailoverAction(flags string) string {
-	return "after a power loss, `kingbus source failover --force" + flags + "` keeps all stored commits. " +
+	return "after a power loss, `kingbus failover --force" + flags + "` keeps all stored commits. " +
 		"After a restore, or without a managed replica: " + p.otherwise
 }
 

@@ -187,7 +187,7 @@ func (s *site) catchUp(first, skipped string, last backups.Manifest) {
 	list, err := rig.Command(s.Context(), s.T, append([]string{"backup", "list"}, s.archive...)...).Output()
 	s.must(err)
 	s.Logf("%s", list)
-	rig.Wants(s.T, string(list), "tests have proven the binlog", "1 untested backup")
+	rig.Wants(s.T, string(list), " is tested", "1 untested backup")
 	s.node.Await("the test", func(st api.Status) bool {
 		return st.Archive.Backups != nil && st.Archive.Backups.Test != nil && st.Archive.Backups.UntestedBackups == 1
 	})

@@ -105,7 +105,8 @@ func (s *site) laterNights(before string, long bool) {
 	}
 	s.query(s.source, "DROP TABLE d.imported") // mariadb-backup would need a checkpoint
 	last := night()
-	rig.Wants(s.T, s.run(0, nil, "backup", "test"), "tested alone", "IMPORT TABLESPACE", "unproven")
+	rig.Wants(s.T, s.run(0, nil, "backup", "test"), "tested alone", "IMPORT TABLESPACE",
+		"untested      the binlog of")
 	if !long {
 		return
 	}

@@ -119,7 +119,7 @@ func (x *advised) crashWithMyISAM(differs bool) {
 		x.Error("one table has more than one next step")
 	}
 	x.source.Kill()
-	nextStep(x.node, "source failover").First().Follow(x.kingbus, nil)
+	nextStep(x.node, "kingbus failover").First().Follow(x.kingbus, nil)
 	x.source, x.replica = x.replica, x.source
 	rig.Execute(x.T, x.source, "INSERT INTO d.order VALUES (1)")
 	rig.Restart(x.T, x.replica)
@@ -164,7 +164,7 @@ func (x *advised) differentRows(promoted bool) {
 	advice := rig.ReadAdvice(x.T, refusal)
 	if promoted {
 		x.source.Kill()
-		refusal = fmt.Sprint(nextStep(x.node, "source failover").First().Try(x.kingbus, nil))
+		refusal = fmt.Sprint(nextStep(x.node, "kingbus failover").First().Try(x.kingbus, nil))
 		rig.Wants(x.T, rig.ReadAdvice(x.T, refusal).Choose("--despite rows_differ").Follow(x.kingbus, nil),
 			"its rows differ")
 		x.source, x.replica = x.replica, x.source

@@ -162,7 +162,7 @@ func showNoMajority(b *browser, c *rig.Cluster, watched *rig.Node) {
 // showFailover kills the source, and replaces it by db2.
 func showFailover(b *browser, n *rig.Node, source *mysqltest.Instance) {
 	source.Kill()
-	b.banner("bad", "Applications cannot write since", "db1\n! not connected", "kingbus source failover")
+	b.banner("bad", "Applications cannot write since", "db1\n! not connected", "kingbus failover")
 	b.shoot("4-dead-source")
 	n.Insist("source", "failover", "--despite", "loss")
 	b.banner("good", "db2\n✓ connected", "db2 became the source in place of db1 (", "kingbus server rejoin db1",

@@ -108,10 +108,10 @@ func showBackups(b *browser, archive string, source *mysqltest.Instance, secret 
 			"backup", "create", "--unencrypted", "--from", source.Addr(), "--user=dba", "--password-file", secret,
 		}, flags...)...)
 		run(append([]string{"backup", "test"}, flags...)...)
-		texts = []string{"✓ test passed · restores from", "tables equal"}
+		texts = []string{"✓ tested · restores from", "tables equal"}
 	}
 	passed, id := storeBackup(t, archive, ""), storeBackup(t, archive, evil)
-	texts = append(texts, passed+" ✓ test passed · restores from", id+" ! test FAILED", "FAILED: "+evil)
+	texts = append(texts, passed+" ✓ tested · restores from", id+" ! FAILED", "FAILED: "+evil)
 	b.visit("backups", texts...)
 	b.run(`document.querySelectorAll("details").forEach((box) => { box.open = true; }), ""`)
 	b.await("3 of 3 tables equal", "kingbus backup test --backup "+passed, "kingbus restore into DIR")

@@ -31,7 +31,7 @@ func TestDespite(t *testing.T) {
 
 	const codes = "errant_transactions,replication"
 	out, err := n.Run("source", "failover", "--force")
-	rig.Wants(t, fmt.Sprint(out, err), "`kingbus source failover db2 --despite "+codes+" --force`", "The cost: ")
+	rig.Wants(t, fmt.Sprint(out, err), "`kingbus failover db2 --despite "+codes+" --force`", "The cost: ")
 	rig.Wants(
 		t,
 		rig.ReadAdvice(t, fmt.Sprint(out, err)).Choose("--despite").Follow(n.Insisting(), nil),

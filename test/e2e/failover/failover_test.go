@@ -53,7 +53,7 @@ func TestFailover(t *testing.T) {
 		return s.Source.SemiSync.State == semisync.StateWaiting && len(s.Source.SemiSync.Risks) == 0
 	})
 	out, err := n.Run("source", "failover")
-	if err == nil || !strings.Contains(out, "answers: use `kingbus source switch`") {
+	if err == nil || !strings.Contains(out, "answers: use `kingbus switchover NAME`") {
 		t.Errorf("failover of a source that runs: %v\n%s", err, out)
 	}
 
@@ -78,7 +78,7 @@ func TestFailover(t *testing.T) {
 	source.Kill() // kingbus replaces only one source in an hour, unless an operator rejoins a server
 	for _, name := range c.Names {
 		c.Nodes[name].Await("advice for the next lost source", func(s api.Status) bool {
-			return strings.Contains(s.Source.NextStep, "kingbus source failover")
+			return strings.Contains(s.Source.NextStep, "kingbus failover")
 		})
 	}
 	awaitEvents(t, n, "setting_changed", "managed server db2 added", "semi_sync_started", "source_lost",

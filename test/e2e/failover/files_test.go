@@ -90,11 +90,11 @@ func TestBackWithoutLink(t *testing.T) {
 	book.AwaitNext()
 	leader := x.c.AwaitLeader()
 	rig.Execute(t, next, "SET GLOBAL server_id = 0")
-	advice := x.switchFails(next, "Only without such a replica, `kingbus source failover db1 --force`")
+	advice := x.switchFails(next, "Only without such a replica, `kingbus failover db1 --force`")
 	if list, err := leader.Run("server", "list"); err != nil || strings.Contains(list, " it is\n") {
 		t.Errorf("a server is listed as followed: %v\n%s", err, list)
 	}
-	advice.Choose("source failover").Follow(leader.Insisting(), nil)
+	advice.Choose("kingbus failover").Follow(leader.Insisting(), nil)
 	book.AwaitNext()
 	x.servers = []*mysqltest.Instance{old, x.servers[2]}
 	x.finish(book)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	forced      = "source failover --force"
+	forced      = "failover --force"
 	despiteLoss = " --despite loss"
 )
 
@@ -73,14 +73,14 @@ func (r *round) act(s api.Status) {
 	case names(s, "source change") && !r.plan.has(source, sigterm, sigkill, sigstop, fullDisk):
 		line = "source change"
 		r.follow(r.source.Addr())
-	case s.Source.NeedsFailover && names(s, "source failover") && r.hasCandidate():
-		line = "source failover"
+	case s.Source.NeedsFailover && names(s, "failover") && r.hasCandidate():
+		line = "failover"
 		r.keepDown()
 		r.failOver(line)
 	case names(s, forced) && r.hasCandidate():
 		line = forced
 		if out, _ := r.command(line + despiteLoss + " --dry-run"); strings.Contains(out, "kill the old source") {
-			line = "source failover"
+			line = "failover"
 			r.keepDown()
 		}
 		r.failOver(line)
@@ -94,7 +94,7 @@ func (r *round) act(s api.Status) {
 
 // failOver runs a failover after its dry run. kingbus may be faster, if the operator has killed the source.
 func (r *round) failOver(line string) {
-	const replaced = "answers: use `kingbus source switch`"
+	const replaced = "answers: use `kingbus switchover NAME`"
 	out, refused := r.command(line+despiteLoss+" --dry-run", replaced)
 	r.warned = strings.Contains(out, "CAN BE LOST")
 	if refused {

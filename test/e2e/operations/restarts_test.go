@@ -43,7 +43,7 @@ func (r *round) roll() {
 		check("a restart")
 	}
 	if r.current == r.source { // otherwise, checkDecision judges the failover
-		line := "source switch " + r.candidate.Name
+		line := "switchover " + r.candidate.Name
 		if r.plan.does(ddl) { // the developers never pause
 			line += " --despite migration"
 		}

@@ -293,8 +293,8 @@ func (r *syncsRound) takeStep(s api.Status) (err error) {
 	case strings.Contains(s.Source.Error, "as after a power loss"):
 		// The alert KingbusWritesBlocked goes by this code.
 		must(r.t, wait.That(s.Verdict.Writes.Code == verdict.WritesBlocked, "%+v", s.Verdict.Writes))
-	case s.Verdict.Syncs != nil && strings.Contains(s.Verdict.Syncs.Text, "source switch"):
-		_, err = r.obey(s.Verdict.Syncs.Text, "source switch")
+	case s.Verdict.Syncs != nil && strings.Contains(s.Verdict.Syncs.Text, "kingbus switchover"):
+		_, err = r.obey(s.Verdict.Syncs.Text, "kingbus switchover")
 	}
 	return err
 }

@@ -94,7 +94,7 @@ func writeBackups(out io.Writer, l inspect.BackupList) error {
 		fmt.Fprintln(w, cli.Printable(f.String()))
 	}
 	for _, r := range l.Unproven {
-		fmt.Fprintf(w, "no test has proven the binlog of %s\n", inspect.RangeText(r))
+		fmt.Fprintf(w, "the binlog of %s is untested\n", inspect.RangeText(r))
 	}
 	if s := l.Summary; s.Any() {
 		fmt.Fprintf(w, "%s, stored as %s in %s\n%s\n", cli.Count(s.Count, "backup"), config.FormatSize(s.Bytes),

@@ -27,7 +27,7 @@ archive. That proves the archive's key, both backups and each transaction betwee
 also verifies the pages of both backups.
 
 A test begins where the last completed one has ended, and the first test at the oldest backup. A
-range that has failed, or was skipped, stays unproven. To test it again, name its first backup
+range that has failed, or was skipped, stays untested. To test it again, name its first backup
 with --from-backup, and its last one with --backup.
 
 If the tables of a replica's backup differ, its later backups keep a doubt, because they would
@@ -46,7 +46,7 @@ test has failed, and 8 if it could not compare a table, or replay from --from-ba
 the backup has passed, but keeps a doubt, which "--despite backup" accepts. It is 1 if
 the command could not test, as without the key or with a full disk. No result is stored then.
 After such attempts at two different backups, later tests begin at the second one, so that a
-lasting obstacle does not stop all tests. The binlog before that backup stays unproven.`
+lasting obstacle does not stop all tests. The binlog before that backup stays untested.`
 
 func backupTestCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{
@@ -224,12 +224,12 @@ func printTested(out io.Writer, t backup.Tested) error {
 		fmt.Fprintf(w, "tables\t%d of %d equal\n", t.Equal, t.Tables)
 	}
 	if !t.Proven.From.IsZero() {
-		fmt.Fprintf(w, "proven\tthe binlog of %s\n", inspect.RangeText(t.Proven))
+		fmt.Fprintf(w, "tested\tthe binlog of %s\n", inspect.RangeText(t.Proven))
 	} else if t.Passed() {
-		fmt.Fprintln(w, "proven\tonly the data of this backup")
+		fmt.Fprintln(w, "tested\tonly the data of this backup")
 	}
 	for _, r := range t.Unproven {
-		fmt.Fprintf(w, "unproven\tthe binlog of %s\n", inspect.RangeText(r))
+		fmt.Fprintf(w, "untested\tthe binlog of %s\n", inspect.RangeText(r))
 	}
 	if len(t.Untested) > 0 {
 		fmt.Fprintf(w, "untested\t%s in between: %s\n", cli.Count(len(t.Untested), "backup"), cli.CatchUpAdvice)

@@ -42,7 +42,7 @@ func PrintBackups(row func(name, format string, args ...any), name string, s *ba
 // PrintProof prints which binlog the tests have proven, and how many backups they have not opened.
 func PrintProof(row func(name, format string, args ...any), s *backups.Summary) {
 	if !s.ProvenBinlog.From.IsZero() {
-		row("", "tests have proven the binlog of %s", inspect.RangeText(s.ProvenBinlog))
+		row("", "the binlog of %s is tested", inspect.RangeText(s.ProvenBinlog))
 	}
 	if s.UntestedBackups > 0 {
 		row("", "a restore may use %s: %s", Count(s.UntestedBackups, "untested backup"), CatchUpAdvice)

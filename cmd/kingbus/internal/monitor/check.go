@@ -41,13 +41,14 @@ func goalNames() []goalName {
 }
 
 const checkHelp = `Check whether kingbus and your MySQL servers are ready for a failure. The command changes
-nothing. It prints yes, no or unknown for four goals: no lost commits, automatic failover,
-point-in-time recovery, and change data capture (CDC). Two further lines say whether
-` + "`kingbus undo`" + ` would work, and how long a failover would take now.
+nothing. There are six goals: no lost commits, automatic failover, point-in-time recovery, change
+data capture (CDC), undo, and on request alike replicas. The command prints yes, no or unknown for
+each, and says how long a failover would take now.
 
-Then it lists the problems that it has found, each with the command or statement that fixes it.
-Apply the fixes in that order. If something blocks writes now, it comes first. Each of these
-findings ends with a code in brackets, which docs/findings.md explains.
+Then it lists its findings, each with the command or statement that fixes it. Apply the fixes in
+that order. If something blocks writes now, it comes first. The numbered findings block a goal, and
+those of the level warning or remark do not. Each ends with a code in brackets, which
+docs/findings.md explains.
 
 Without arguments, the command asks a kingbus node, which inspects the source (your primary) and
 the other servers that it manages. If you have no node yet, give the HOST[:PORT] of your
@@ -60,8 +61,8 @@ the accounts in "kingbus user list" may read tables.
 
 End a new setup with --alike. It adds the goal that each replica has the variables and plugins
 of the source, and that each database machine has its handover, memory limit, option files and
-timer. A gap gives exit code 7 until you close or accept it. Without the flag, it is only a warning
-or a remark.`
+timer. A gap gives exit code 7 until you close or accept it. Without the flag, that finding has
+only the level warning or remark.`
 
 func checkCommand(p cli.Process) *cobra.Command {
 	cmd := &cobra.Command{

@@ -26,7 +26,7 @@ func serverCommand(p cli.Process) *cobra.Command {
 		Use:   "server",
 		Short: "Manage the MySQL servers that can be the source",
 		Long: `Manage the MySQL servers that can be the source: the present source, and replicas of
-kingbus that can replace it. ` + "`kingbus source switch`" + ` moves the role of the source
+kingbus that can replace it. ` + "`kingbus switchover`" + ` moves the role of the source
 between them.
 
 The account of each server needs these privileges ON *.*:
@@ -45,7 +45,7 @@ mysql.user, to check whether accounts can log in to a newer server.`,
   kingbus server add db1 db1:3306 --user kingbus_admin --password-file admin.pw
   kingbus server add db2 db2:3306 --user kingbus_admin --password-file admin.pw
   kingbus server list
-  kingbus source switch db2`,
+  kingbus switchover db2`,
 	}, serverInstallCommand(p), serverPrepareCommand(p), serverAddCommand(p), serverListCommand(p),
 		serverRejoinCommand(p), serverSurplusCommand(p), serverRewindsCommand(p), serverHandoverCommand(p),
 		serverOptionsCommand(p), serverCompareCommand(p), serverChangeCommand(p), serverRemoveCommand(p),
@@ -224,7 +224,7 @@ func serverRemoveCommand(p cli.Process) *cobra.Command {
 }
 
 const switchHelp = `Make the replica NAME the source (primary), while the old source still works. Use this
-switchover for maintenance. If the source is lost, use ` + "`kingbus source failover`" + ` instead.
+switchover for maintenance. If the source is lost, use ` + "`kingbus failover`" + ` instead.
 
 kingbus makes the old source read-only, waits until the replica has applied everything, and makes
 the replica writable. Applications cannot write in between. The old source then becomes a replica

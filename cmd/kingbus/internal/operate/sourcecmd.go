@@ -113,7 +113,7 @@ func saidText(f api.Followed) string {
 
 const sourceChangeHelp = `Change the server from which kingbus replicates (the source), or how it connects there. This
 is like CHANGE REPLICATION SOURCE TO on a replica, and promotes no server. To make a replica
-your new primary, use ` + "`kingbus source switch`" + `.
+your new primary, use ` + "`kingbus switchover`" + `.
 
 Run ` + "`kingbus source stop`" + ` before the change, and ` + "`kingbus source start`" + ` after it. With
 semi-sync, commits wait in between. Whatever you do not name keeps its value. The flags also

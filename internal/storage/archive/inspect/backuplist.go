@@ -95,10 +95,10 @@ func (b ListedBackup) Limited() bool {
 // TestText returns the result of the last test in a few words, or "" without a test.
 func (b ListedBackup) TestText() string {
 	if b.Tested == backups.TestDoubted {
-		return "passed, but DOUBTED"
+		return "tested, but DOUBTED"
 	}
 	if len(b.Tests) == 0 && b.Tested == backups.TestPassed { // the test of a later backup has restored it
-		return "passed"
+		return "tested"
 	}
 	if len(b.Tests) == 0 && len(b.Doubts) > 0 {
 		return "untested, and DOUBTED"
@@ -111,11 +111,11 @@ func (b ListedBackup) TestText() string {
 	case !last.Passed():
 		return "FAILED"
 	case last.LeftOut == 1:
-		return "passed without 1 table"
+		return "tested without 1 table"
 	case last.LeftOut > 1:
-		return fmt.Sprintf("passed without %d tables", last.LeftOut)
+		return fmt.Sprintf("tested without %d tables", last.LeftOut)
 	}
-	return "passed"
+	return "tested"
 }
 
 // RestoresText says which times the backup restores.
@@ -150,7 +150,7 @@ func (b ListedBackup) StaysText() string {
 		backups.NoLimit:        "no limit is reached",
 		backups.InWindow:       "within the retention",
 		backups.BeginsWindow:   "restores the oldest retained moment",
-		backups.LastProven:     "last proven",
+		backups.LastProven:     "last tested",
 		backups.LastFailed:     "has the last test",
 		backups.LastGood:       "last good",
 		backups.ReachesPresent: "newest usable",
