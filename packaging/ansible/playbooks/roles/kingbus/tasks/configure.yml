@@ -22,7 +22,7 @@
   ansible.builtin.fail:
     msg: >-
       Creating {{ kingbus_dba_user }} has failed with {{ kb_created.stderr | regex_search('ERROR [0-9]+') }}.
-      Create the account by hand, as in docs/prepare.md.
+      Create the account by hand, as in docs/production.md#prepare-the-servers.
   when: kb_created.rc | default(0) != 0
 
 # Another version would upgrade the server, too, and restart it.
