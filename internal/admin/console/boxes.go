@@ -55,7 +55,7 @@ func (t topology) action(label string, words ...any) action {
 
 // failover returns the command for a failover, with what the operator would have to accept.
 func (t topology) failover(label string, args ...any) action {
-	words := append([]any{"source", "failover"}, args...)
+	words := append([]any{"failover"}, args...)
 	if t.Verdict.Failover.DespiteLoss {
 		label, words = label+", and risk confirmed commits", append(words, "--despite", verdict.LossRefusal)
 	}
