@@ -56,7 +56,7 @@ func TestChooseWritable(t *testing.T) {
 		"none is synced":          {list: []Listed{in("c", "g2", donor), in("c", "g3", donor)}, why: "g3 --promoted"},
 		"no majority":             {list: []Listed{in("c", "g2", cutOff)}, why: "g2: it is cut off"},
 		"no cluster":              {list: []Listed{in("", "a"), in("", "b")}, why: "a, b accept writes"},
-		"two clusters":            {list: []Listed{g2, in("d", "h1")}, why: "switch NAME --promoted"},
+		"two clusters":            {list: []Listed{g2, in("d", "h1")}, why: "switchover NAME --promoted"},
 		"another cluster": {
 			list: []Listed{in("d", "h1"), in("d", "h2")}, followed: galera, why: "h1 --promoted",
 		},

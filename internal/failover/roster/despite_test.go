@@ -41,12 +41,12 @@ func TestOffer(t *testing.T) {
 		"failover r1 --despite hook,loss --force`": {
 			Switch{To: "r1", Failover: true, Force: true, Despite: []string{"loss"}}, HookCode,
 		},
-		"switch r1 --despite rows_differ --older --lock-out --timeout 30s`": {
+		"switchover r1 --despite rows_differ --older --lock-out --timeout 30s`": {
 			Switch{To: "r1", Older: true, LockOut: true, Seconds: 30}, "rows_differ",
 		},
 		"": {Switch{To: "r1"}, "replication"},
 	} {
-		_, got, _ := strings.Cut(tc.Offer(errors.New("no"), tc.To, tc.code).Error(), "`kingbus source ")
+		_, got, _ := strings.Cut(tc.Offer(errors.New("no"), tc.To, tc.code).Error(), "`kingbus ")
 		if !strings.HasPrefix(got, want) || want == "" && got != "" {
 			t.Errorf("got %q, want %q", got, want)
 		}
