@@ -55,6 +55,7 @@ trap 'rm -rf "$book"' EXIT
 mkdir "$book/src"
 # The site has the layout of the repository, so that relative links need no change.
 linked | xargs cp --parents -t "$book/src"
+cp README.md "$book/src" # the first chapter, to which no page links
 summary >"$book/src/SUMMARY.md"
 # A group has no page, so mdBook would grey it out.
 echo '.chapter li { color: var(--sidebar-fg); }' >"$book/site.css"
