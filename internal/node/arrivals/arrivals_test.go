@@ -23,32 +23,20 @@ import (
 func TestRestoreToTime(t *testing.T) { historytest.InBubble(t, testRestoreToTime) }
 
 func testRestoreToTime(t *testing.T) {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	ctx, s := t.Context(), historytest.Empty(t)
 	clock := func() time.Time { return time.Now().Add(-2500 * time.Millisecond) }
 	link, err := s.StartLink(ctx, stream.Source{ServerID: 7, Version: binlogtest.MariaVersion})
-	must(err)
+	must(t, err)
 	feed, err := streamtest.NewFeed(link)
-	must(err)
-	must(feed.Rotate(ctx, "binlog.000001"))
+	must(t, err)
+	must(t, feed.Rotate(ctx, "binlog.000001"))
 	m := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 7, Checksum: binlog.ChecksumCRC32}}
 	m.Time = uint32(clock().Unix())
-	must(feed.Append(ctx, m.Begin(make([]byte, stream.RunHeader), "binlog.000001")))
+	must(t, feed.Append(ctx, m.Begin(make([]byte, stream.RunHeader), "binlog.000001")))
 
 	var committed atomic.Int64
 	r := Recorder{Log: slog.New(slog.DiscardHandler), Binlog: catalogue.Catalogue{Stream: s}}
-	r.Link = func() source.Status {
-		var all gtid.Set
-		if n := committed.Load(); n > 0 {
-			all.Add(gtid.GTID{SID: gtid.MariaSID(0, 7), GNO: n})
-		}
-		return source.Status{Reading: source.Reading{Clock: clock(), Position: all.Position(), At: time.Now()}}
-	}
+	r.Link = func() source.Status { return status(clock(), committed.Load()) }
 	lead := func() (stop func()) {
 		var running sync.WaitGroup
 		ctx, cancel := context.WithCancel(ctx)
@@ -67,7 +55,7 @@ func testRestoreToTime(t *testing.T) {
 		time.Sleep(takes)
 		g := gtid.GTID{SID: gtid.MariaSID(0, 7), GNO: committed.Add(1)}
 		time.Sleep(delay)
-		must(feed.Append(ctx, m.Transaction(make([]byte, stream.RunHeader), g, 10)))
+		must(t, feed.Append(ctx, m.Transaction(make([]byte, stream.RunHeader), g, 10)))
 		time.Sleep(time.Second)
 		return began.Add((takes + delay) / 2).Truncate(time.Second)
 	}
@@ -91,7 +79,6 @@ func testRestoreToTime(t *testing.T) {
 	unread := write(long, 0)
 	write(0, 0)
 
-	restorer := restore.New(restore.Restorer{Binlog: r.Binlog})
 	for name, tc := range map[string]struct {
 		to    time.Time
 		last  string
@@ -106,12 +93,7 @@ func testRestoreToTime(t *testing.T) {
 		"a new leader, and no commit": {idle.Add(8 * time.Second), "0-7-6", false},
 		"after the last leader":       {unread, "0-7-8", true},
 	} {
-		goal, err := restorer.Locate(ctx, restore.Moment{Target: stream.Target{Time: stream.At(tc.to)}})
-		must(err)
-		backup, err := gtid.ParseAnySet("0-7-1")
-		must(err)
-		p, err := goal.From(ctx, backup, 1)
-		must(err)
+		p := plan(t, r.Binlog, tc.to)
 		if p.Last.GTID != tc.last || (len(p.Doubts) > 0) != tc.doubt {
 			t.Errorf("%s: the restore ends with %s, and has the doubts %v", name, p.Last.GTID, p.Doubts)
 		}
@@ -119,5 +101,34 @@ func testRestoreToTime(t *testing.T) {
 	place, err := r.Binlog.Find(ctx, stream.Target{Time: stream.At(slow)}) // as for a search and an undo
 	if err != nil || place.Executed.Count() != 2 {
 		t.Errorf("during a slow statement, Find returns %v, %v", place, err)
+	}
+}
+
+// status describes the link to a source that has committed n transactions.
+func status(clock time.Time, n int64) source.Status {
+	var all gtid.Set
+	if n > 0 {
+		all.Add(gtid.GTID{SID: gtid.MariaSID(0, 7), GNO: n})
+	}
+	return source.Status{Reading: source.Reading{Clock: clock, Position: all.Position(), At: time.Now()}}
+}
+
+// plan returns the plan for a backup with the first transaction.
+func plan(t *testing.T, b restore.Binlog, to time.Time) restore.Plan {
+	t.Helper()
+	moment := restore.Moment{Target: stream.Target{Time: stream.At(to)}}
+	goal, err := restore.New(restore.Restorer{Binlog: b}).Locate(t.Context(), moment)
+	must(t, err)
+	backup, err := gtid.ParseAnySet("0-7-1")
+	must(t, err)
+	p, err := goal.From(t.Context(), backup, 1)
+	must(t, err)
+	return p
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
