@@ -190,6 +190,9 @@ func TestSilentNode(t *testing.T) {
 		st, err := api.OpGetTopology.Call(t.Context(), d.nodes[0].client())
 		return cmp.Or(err, wait.That(len(st.Problems) == 0, "it has %+v", st.Problems))
 	})
+	if !d.expireBinlogs(t.Context()) {
+		t.Error("the binlog files of a long demo would not expire")
+	}
 	killSources(t, d, need.More(t, 0, 2))
 	connected := func(not string) (node string) {
 		wait.For(t, "a connection of the replica", func() error {

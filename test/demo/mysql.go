@@ -15,22 +15,31 @@ import (
 )
 
 // serverArgs returns the options of source and replicas. Binlog files are small, so that the demo
-// shows some rotations. In a long demo they expire, so that it does not fill the disk.
-func serverArgs(duration time.Duration) []string {
-	args := []string{
+// shows some rotations.
+func serverArgs() []string {
+	return []string{
 		"--gtid-mode=ON",
 		"--enforce-gtid-consistency=ON",
 		"--max-binlog-size=8M",
 		"--plugin-load-add=semisync_source.so",
 		"--innodb-doublewrite=ON", // kill -9 can tear a page, and the server must start again
 	}
-	if isLong(duration) {
-		args = append(args, "--binlog-expire-logs-seconds=300")
-	}
-	return args
 }
 
-func isLong(duration time.Duration) bool { return duration == 0 || duration > 5*time.Minute }
+// expireAfter is when a long demo begins to remove old binlog files, so that it does not fill the disk. It does not
+// begin earlier, because kingbus rightly reports a short expiry as a problem.
+const expireAfter = 10 * time.Minute
+
+// expireBinlogs shortens the expiry at all servers. It returns false if one of them is down.
+func (d *demo) expireBinlogs(ctx context.Context) bool {
+	for _, inst := range d.all {
+		if inst.Exec(ctx, "SET PERSIST binlog_expire_logs_seconds = 300") != nil {
+			return false
+		}
+	}
+	d.view.notice("to save space, binlog files now expire; kingbus warns of that")
+	return true
+}
 
 // semiSyncArgs returns the options with which the source confirms a commit only after a majority of
 // the nodes has it.
@@ -45,7 +54,7 @@ func (d *demo) launch(ctx context.Context, args ...string) (*mysqltest.Instance,
 	name := fmt.Sprintf("db%d", len(d.all)+1)
 	d.view.progress("starting " + name)
 	inst, err := mysqltest.Launch(ctx, mysqltest.Options{
-		Name: name, Args: mysqltest.Durable(append(serverArgs(d.cfg.Duration), args...)...),
+		Name: name, Args: mysqltest.Durable(append(serverArgs(), args...)...),
 		Persist: true, Progress: d.view.progress,
 	})
 	if err != nil {
@@ -85,11 +94,6 @@ func (d *demo) manageServers(ctx context.Context) error {
 		}
 		if err := d.nodes[0].command(ctx, "server", "add", inst.Name, inst.Addr(),
 			"--user", managerUser, "--password-file", d.folder.File(passwordFile)); err != nil {
-			return err
-		}
-	}
-	if isLong(d.cfg.Duration) { // the short expiry is intended
-		if err := d.nodes[0].command(ctx, "finding", "accept", "binlog_expire_logs_seconds"); err != nil {
 			return err
 		}
 	}

@@ -55,7 +55,7 @@ func (d *demo) run(ctx context.Context) error {
 // are stopped.
 func (d *demo) show(ctx context.Context) error {
 	defer d.stopWriting()
-	plan := d.plan(0)
+	plan, expires := d.plan(0), false
 	for {
 		if err := d.observe(d.work.ctx, ""); err != nil {
 			if ctx.Err() != nil {
@@ -64,6 +64,7 @@ func (d *demo) show(ctx context.Context) error {
 			return err
 		}
 		elapsed := d.view.elapsed()
+		expires = expires || elapsed > expireAfter && d.expireBinlogs(ctx)
 		if len(plan) > 0 && elapsed >= plan[0].at {
 			killed, err := plan[0].kill()
 			if err != nil {
