@@ -39,6 +39,8 @@ func (p *Plan) Refusal(req Request, searchCommand string) error {
 			others = "To undo only the other rows, which can be half of a transaction, add " + skip + " instead. " +
 				others
 		}
+		others = "If only a newer mistake and its undo have changed the rows back, add --despite " + DoubtBack +
+			" instead, which keeps later writes to other columns. " + others
 		return newOffer(why, "to also undo the later changes of the same rows, and list them", IncludeLater, others)
 	case len(p.Tables) == 0:
 		others = "See what has happened to a row with `" + searchCommand + " --where`. For all old tables, " +
