@@ -110,10 +110,12 @@ func (s *site) checkLogins(t *testing.T) {
 	// The mistake is among the first 50 matches, so the time limit of the search cannot hide it.
 	rig.Execute(t, s.source, "USE alone; CREATE TABLE many (id SERIAL, n INT);"+
 		strings.Repeat("INSERT INTO many (n) VALUES (1);", 60)+"UPDATE many SET n = 0; DELETE FROM many LIMIT 1")
-	found := run(0, "user=root", search+"--server localhost").output
-	_, next, _ := strings.Cut(found, "\n  kingbus undo ")
-	next, _, _ = strings.Cut(next, "\n")
-	run(0, "user=root", "undo "+next)
+	found, next := run(0, "user=root", search+"--server localhost").output, ""
+	for _, code := range []int{1, 0} { // the deleted row is a conflict, so a refusal offers --skip-changed
+		_, next, _ = strings.Cut(found, "\n  kingbus undo ")
+		next, _, _ = strings.Cut(next, "\n")
+		found = run(code, "user=root", "undo "+next).output
+	}
 	if r := s.run(t, client{via: viaStdin}, filepath.Join(root, printedFile.FindString(next))); r.code != 0 {
 		t.Fatal(r)
 	}
