@@ -22,10 +22,10 @@ import (
 	"kingbus/cmd/kingbus/internal/operate"
 	"kingbus/cmd/kingbus/internal/repair"
 	"kingbus/cmd/kingbus/internal/setup"
-	"kingbus/internal/failover/install"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/mysql/sysvar"
 	"kingbus/internal/recovery/backup"
+	"kingbus/internal/setup/install"
+	"kingbus/internal/setup/prepare"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/inspect"
 )

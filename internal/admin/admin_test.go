@@ -15,9 +15,9 @@ import (
 	"go.uber.org/goleak"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/replication/meter"
 	"kingbus/internal/replication/server"

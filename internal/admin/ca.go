@@ -5,9 +5,9 @@ import (
 	"net/http"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/setup/install"
 )
 
 // ClusterCA reads the cluster's CA, and records its copies.

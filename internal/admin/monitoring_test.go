@@ -18,11 +18,11 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/budget"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/replication/meter"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/storage/archive/backups"

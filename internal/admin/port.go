@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/port/primaryproxy"
 )
 
 func (s *Server) listConnections(r *http.Request) (api.Connections, error) {

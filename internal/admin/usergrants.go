@@ -11,8 +11,8 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/settings/account"
+	"kingbus/internal/setup/prepare"
 )
 
 // changeGrants applies the privileges and the tables of a change. In the API, the tables limit REPLICATION SLAVE. So

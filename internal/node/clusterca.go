@@ -8,11 +8,11 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
-	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/setup/install"
 )
 
 // caEvery is the time between two looks at the node's certificate. A report must not wait for its files.

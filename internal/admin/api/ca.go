@@ -1,9 +1,9 @@
 package api
 
 import (
-	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/setup/install"
 )
 
 // The operations with which managed replicas come to verify the nodes.

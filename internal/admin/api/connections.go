@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/port/primaryproxy"
 )
 
 // OpListConnections lists the connections of applications.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/port/primaryproxy"
 )
 
 func TestConnectionFilter(t *testing.T) {

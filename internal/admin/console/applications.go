@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/port/primaryproxy"
 )
 
 const (

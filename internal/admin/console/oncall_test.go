@@ -15,8 +15,8 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/inspect"

@@ -14,7 +14,6 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/wire"
@@ -22,6 +21,7 @@ import (
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/password"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/setup/prepare"
 )
 
 // Cluster implements prepare.Running with the API of a node.

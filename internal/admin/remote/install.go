@@ -6,9 +6,9 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
-	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/setup/install"
 )
 
 // Servers implements install.Cluster.

@@ -4,10 +4,10 @@ import (
 	"maps"
 	"slices"
 
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
+	"kingbus/internal/port/primaryproxy"
 )
 
 // portReport is the report of a node that has primary-listen.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/port/primaryproxy"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/instancetest"
 )

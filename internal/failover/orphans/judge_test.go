@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"kingbus/internal/base/formats"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/formattest"
 )

@@ -22,8 +22,8 @@ import (
 
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/health/verdict"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/raftlog/meta"
 )
 

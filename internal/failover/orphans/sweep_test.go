@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/test/kit/bubble"
 )
 

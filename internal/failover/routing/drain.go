@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/raftlog/meta"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/raftlog/meta"
 )
 

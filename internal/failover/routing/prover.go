@@ -11,10 +11,10 @@ import (
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/port/primaryproxy"
 )
 
 // ProverConfig has what the prover for a source needs.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/health/verdict"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/raftlog/meta"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/health/verdict"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/formattest"

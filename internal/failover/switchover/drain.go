@@ -12,9 +12,9 @@ import (
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/routing"
+	"kingbus/internal/port/primaryproxy"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/routing"
+	"kingbus/internal/port/primaryproxy"
 )
 
 // drainedPort is the port of a member, as its real routing.Drainer sees it.

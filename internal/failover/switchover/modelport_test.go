@@ -11,12 +11,12 @@ import (
 	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/routing"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/port/primaryproxy"
 )
 
 // showCommits answers the statements of a prover.

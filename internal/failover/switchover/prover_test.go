@@ -10,9 +10,9 @@ import (
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/routing"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/test/kit/bubble"
 )
 

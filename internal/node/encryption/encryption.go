@@ -20,12 +20,12 @@ import (
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/settings/program"
+	"kingbus/internal/setup/prepare"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/stream"
 )

@@ -14,9 +14,9 @@ import (
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/input"
 	"kingbus/internal/base/setupnote"
-	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/setup/install"
 )
 
 // This file finds out how the machine of a node is set up. The node has no privileges for that, so it asks systemd,

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"kingbus/internal/failover/primaryproxy"
 	"kingbus/internal/failover/routing"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	rows "kingbus/internal/failover/compare"
+	rows "kingbus/internal/mysql/compare"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	rows "kingbus/internal/failover/compare"
+	rows "kingbus/internal/mysql/compare"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/sysbench"

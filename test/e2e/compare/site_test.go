@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	rows "kingbus/internal/failover/compare"
+	rows "kingbus/internal/mysql/compare"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"

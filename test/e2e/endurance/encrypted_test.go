@@ -11,7 +11,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
-	"kingbus/internal/failover/prepare"
+	"kingbus/internal/setup/prepare"
 	"kingbus/test/kit/keytest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"

@@ -13,8 +13,8 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/keys"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/health/verdict"
+	"kingbus/internal/setup/prepare"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"

@@ -10,9 +10,9 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/remote"
-	"kingbus/internal/failover/install"
 	"kingbus/internal/health"
 	protocol "kingbus/internal/mysql/wire"
+	"kingbus/internal/setup/install"
 	"kingbus/test/kit/certtest"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"

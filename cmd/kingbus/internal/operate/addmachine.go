@@ -13,8 +13,8 @@ import (
 	"kingbus/internal/base/input"
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/failover/fleet"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/mysql/service"
+	"kingbus/internal/setup/prepare"
 )
 
 // Each command of docs/add-machine.md prints the next one. This file has those that depend on the cluster. They are

@@ -11,9 +11,9 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/compare"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/mysql/compare"
 	"kingbus/internal/mysql/lexer"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/failover/compare"
+	"kingbus/internal/mysql/compare"
 )
 
 // maxListedTables limits the tables of each kind in the text.

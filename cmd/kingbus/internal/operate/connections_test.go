@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/port/primaryproxy"
 )
 
 func TestWriteConnections(t *testing.T) {

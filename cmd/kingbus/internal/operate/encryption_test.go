@@ -3,8 +3,8 @@ package operate
 import (
 	"testing"
 
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/settings/password"
+	"kingbus/internal/setup/prepare"
 )
 
 func TestKeepInCluster(t *testing.T) {

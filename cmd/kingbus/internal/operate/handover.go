@@ -11,10 +11,10 @@ import (
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/machine"
-	"kingbus/internal/failover/install"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/setup/install"
 )
 
 func serverHandoverCommand(p cli.Process) *cobra.Command {

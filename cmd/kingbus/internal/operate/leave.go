@@ -13,8 +13,8 @@ import (
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/enroll"
-	"kingbus/internal/failover/install"
-	"kingbus/internal/failover/prepare"
+	"kingbus/internal/setup/install"
+	"kingbus/internal/setup/prepare"
 )
 
 func serverLeaveCommand(p cli.Process) *cobra.Command {

@@ -19,13 +19,13 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/password"
 	"kingbus/internal/settings/permission"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/setup/prepare"
 )
 
 // managingUser is the default name of kingbus's account at the MySQL servers.

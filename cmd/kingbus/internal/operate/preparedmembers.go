@@ -14,8 +14,8 @@ import (
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/setup/prepare"
 )
 
 // This file has what the commands share that change all servers of a prepared cluster.

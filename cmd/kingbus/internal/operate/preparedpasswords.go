@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/settings/password"
+	"kingbus/internal/setup/prepare"
 )
 
 // addBackupAccount lets `server prepare` create cli.BackupUser, unless file is "". A missing file gets the

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/failover/install"
-	"kingbus/internal/failover/prepare"
+	"kingbus/internal/setup/install"
+	"kingbus/internal/setup/prepare"
 )
 
 func stepTitle(step prepare.Step) string {

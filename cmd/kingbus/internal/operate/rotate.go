@@ -18,7 +18,7 @@ import (
 	"kingbus/internal/base/keys"
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/prepare"
+	"kingbus/internal/setup/prepare"
 )
 
 func serverRotateCommand(p cli.Process) *cobra.Command {

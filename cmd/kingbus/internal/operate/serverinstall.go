@@ -20,9 +20,9 @@ import (
 	"kingbus/internal/admin/enroll"
 	"kingbus/internal/base/machine"
 	"kingbus/internal/base/textfile"
-	"kingbus/internal/failover/install"
 	"kingbus/internal/mysql/portable"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/setup/install"
 )
 
 const serverInstallHelp = `Set up the machine of a MySQL or MariaDB server. Run this as root on each such machine.

@@ -6,7 +6,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
-	"kingbus/internal/failover/primaryproxy"
+	"kingbus/internal/port/primaryproxy"
 	"kingbus/test/kit/need"
 )
 

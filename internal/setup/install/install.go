@@ -19,12 +19,12 @@ import (
 	"kingbus/internal/base/setupnote"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/optionfile"
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/setup/prepare"
 )
 
 // The files in the include directory. The playbook of earlier releases has written all but addedFile.

@@ -17,12 +17,12 @@ import (
 	"kingbus/internal/base/machine"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/prepare"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/optionfile"
 	"kingbus/internal/mysql/portable"
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/setup/prepare"
 )
 
 // facts are all that decide needs to know.

@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/base/machine"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/failover/prepare"
+	"kingbus/internal/setup/prepare"
 )
 
 // canMakeRoom reports whether the run may stop the server, and move its files out of the way of the restore. That is
