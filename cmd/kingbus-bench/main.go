@@ -69,7 +69,7 @@ Exit codes:
 		&cfg.Baseline,
 		"baseline",
 		"",
-		"binary of 0.8.0 for the phase drain (default: built from the clone)",
+		"binary of 0.9.0 for the phase drain (default: built from the clone)",
 	)
 	flags.BoolVar(&cfg.Fresh, "fresh", false, "make new binlogs")
 	flags.StringVar(

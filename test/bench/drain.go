@@ -16,9 +16,9 @@ import (
 	"kingbus/test/kit/product"
 )
 
-// baseline is the commit of 0.8.0, whose drain did not wait for the clean-up after a transaction. A switchover may
-// pause writers with autocommit at most 1.25 times as long as with that release.
-const baseline = "58629754"
+// baseline is the commit of 0.9.0, whose drain cut connections instead of cancelling. A switchover may pause writers
+// with autocommit at most 1.1 times as long as with that release.
+const baseline = "37f49e19"
 
 // portLoad is what runs through the ports during a switchover. Each node has one writer with autocommit.
 type portLoad struct {
@@ -59,14 +59,14 @@ func (b *bench) drain(ctx context.Context) (err error) {
 				return t.settle(ctx)
 			}
 		}
-		if err := alternate(b.rounds(9), round(present, load.name), round(old, load.name+", 0.8.0")); err != nil {
+		if err := alternate(b.rounds(9), round(present, load.name), round(old, load.name+", 0.9.0")); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// baselineBinary returns Config.Baseline, or builds 0.8.0 from the history of the clone.
+// baselineBinary returns Config.Baseline, or builds 0.9.0 from the history of the clone.
 func (b *bench) baselineBinary(ctx context.Context) (string, error) {
 	if b.cfg.Baseline != "" {
 		return filepath.Abs(b.cfg.Baseline)
@@ -79,7 +79,7 @@ func (b *bench) baselineBinary(ctx context.Context) (string, error) {
 		`CGO_ENABLED=0 go build -trimpath -o kingbus ./cmd/kingbus`
 	tree := b.newDir("release")
 	if out, err := exec.CommandContext(ctx, "sh", "-c", build, root, baseline, tree).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build 0.8.0: %w: %s; you can name its binary with --baseline", err, out)
+		return "", fmt.Errorf("build 0.9.0: %w: %s; you can name its binary with --baseline", err, out)
 	}
 	return filepath.Join(tree, "kingbus"), nil
 }
