@@ -59,14 +59,13 @@ begin() {
 first_run=(setup -e kingbus_first_source=db1 -e kingbus_restart_source=true)
 [ "$server" = mariadb ] || first_run[-1]=kingbus_confirm_gtids=true
 
-# is_complete checks the units of both servers. Only a site that this version has begun compares its servers each week.
+# is_complete checks the units of both servers.
 is_complete() {
-	local name weekly=enabled
-	[ ! -e "$packages/old.deb" ] || weekly=disabled
+	local name
 	for name in db1 r1; do
 		prints active property $name "kingbus-handover@$server" ActiveState
 		prints active property $name kingbus-backup.timer ActiveState
-		prints $weekly property $name kingbus-compare UnitFileState
+		prints enabled property $name kingbus-compare UnitFileState
 	done
 }
 
