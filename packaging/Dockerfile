@@ -4,7 +4,7 @@
 #
 # `make image` builds the same without Docker: packaging/image reads the last stage, and takes /src
 # for the root of the repository.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY . .
 ENV GOFLAGS=-buildvcs=false

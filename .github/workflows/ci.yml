@@ -30,7 +30,7 @@ jobs:
         shard: [1/3, 2/3, 3/3]
     # .ci/run needs Debian, and root with the right to create network namespaces.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --shm-size=4g
     steps:
       - uses: actions/checkout@v5
@@ -48,7 +48,7 @@ jobs:
   vulnerabilities:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -60,7 +60,7 @@ jobs:
     needs: [test, vulnerabilities]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

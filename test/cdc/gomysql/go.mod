@@ -1,6 +1,6 @@
 module kingbus/test/cdc/gomysql
 
-go 1.26.0
+go 1.27.0
 
 require github.com/go-mysql-org/go-mysql v1.15.0
 
