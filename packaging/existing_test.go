@@ -37,7 +37,6 @@ func emptyCluster() objects {
 
 // installed is a release with volumes of 20Gi and the default image.
 type installed struct {
-	portEnv     string // a second variable
 	pods, ready int
 	updated     int    // pods that a rollout has replaced
 	data        string // of the ConfigMap
@@ -57,9 +56,9 @@ func (r installed) objects() objects {
 			"spec": {"replicas": %d,
 				"template": {"spec": {"containers": [
 					{"name": "kingbus", "image": "kingbus:latest",
-					 "env": [{"name": %q}, {"name": %q}], "resources": %s}]}},
+					 "env": [{"name": %q}], "resources": %s}]}},
 				"volumeClaimTemplates": [{"spec": {"resources": {"requests": {"storage": "20Gi"}}}}]}}`,
-			r.ready, r.updated, r.pods, r.env, r.portEnv, resources),
+			r.ready, r.updated, r.pods, r.env, resources),
 	}
 }
 

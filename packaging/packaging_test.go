@@ -189,8 +189,6 @@ func chartValues(t *testing.T, helm string) {
 		{"service: {port: 3306}", `value: "shop.$(POD_NAMESPACE).svc:3306"`, 1},
 		{"settings: {mysql-advertise: 'lb:3307'}", "MYSQL_ADVERTISE", 1},
 		{"settings: {mysql-advertise: ''}", "MYSQL_ADVERTISE", 0},
-		{"image: r:5000/kingbus:0.3.0", "KINGBUS_MYSQL_ADVERTISE", 0},
-		{"image: r:5000/kingbus:0.4.0", "KINGBUS_MYSQL_ADVERTISE", 1},
 		{"runAs: {user: 1000680000}", "runAsUser: 1000680000", 1},
 		{"runAs: {user: '', group: ''}", "65532", 0},
 		{"runAs: null", "65532", 3},

@@ -50,22 +50,17 @@ func chartWith(t *testing.T, values string) string {
 	return chart
 }
 
-// chartReleased checks `helm upgrade --reuse-values` from each released chart. With that flag, the values of the
-// installed chart replace values.yaml, and the image stays.
+// chartReleased checks `helm upgrade --reuse-values` from 0.9.0. With that flag, the values of the installed chart
+// replace values.yaml, and the image stays. A release that was always upgraded so has the values of its first chart.
 func chartReleased(t *testing.T, helm string) {
 	product.Track(t, "cmd/kingbus/testdata/surface")
 	current := chartWith(t, "chart/values.yaml")
-	for commit, env := range map[string]string{
-		"7d8d7cd1": "OTHER", "6adc258d": "KINGBUS_MYSQL_ADVERTISE", "eb06ca6f": "KINGBUS_MYSQL_ADVERTISE",
-		"37f32b75": "KINGBUS_MYSQL_ADVERTISE", "f938cb41": "KINGBUS_MYSQL_ADVERTISE",
-		"58629754": "KINGBUS_MYSQL_ADVERTISE", "37f49e19": "KINGBUS_MYSQL_ADVERTISE",
-	} {
-		chart := chartWith(t, "testdata/values-"+commit+".yaml")
-		known := contentOf(t, "../cmd/kingbus/testdata/surface/"+commit+".txt")
+	known := contentOf(t, "../cmd/kingbus/testdata/surface/37f49e19.txt")
+	for _, values := range []string{"testdata/values-7d8d7cd1.yaml", "testdata/values-37f49e19.yaml"} {
+		chart := chartWith(t, values)
 		// The values of 0.9.0 name their default only in a comment.
-		values := contentOf(t, "testdata/values-"+commit+".yaml")
-		cpu := regexp.MustCompile(`(?:cpu:|release requests) (\d+m)`).FindStringSubmatch(values)[1]
-		existing := installed{pods: 3, ready: 3, env: env, portEnv: "KINGBUS_PRIMARY_LISTEN", cpu: cpu}.objects()
+		cpu := regexp.MustCompile(`(?:cpu:|release requests) (\d+m)`).FindStringSubmatch(contentOf(t, values))[1]
+		existing := installed{pods: 3, ready: 3, env: "KINGBUS_PRIMARY_LISTEN", cpu: cpu}.objects()
 		for _, set := range []string{
 			"replicas=3",
 			"settings.source=mysql://u@db1,tlsSecret=tls,monitoring=true,updateStrategy=OnDelete,runAs.user=7," +
@@ -78,22 +73,13 @@ func chartReleased(t *testing.T, helm string) {
 			}
 			got, err := renderIn(t, helm, existing, chart, "--is-upgrade", "--set", set)
 			if err != nil || got != want {
-				t.Errorf("the values of %s with %s: %v\n%s\nwant\n%s", commit, set, err, got, want)
+				t.Errorf("%s with %s: %v\n%s\nwant\n%s", values, set, err, got, want)
 			}
 			for _, name := range regexp.MustCompile(`name: (KINGBUS_\w+)`).FindAllStringSubmatch(got, -1) {
 				if !strings.Contains(known, "`"+name[1]+"`") {
-					t.Errorf("the image of %s does not start with %s", commit, name[1])
+					t.Errorf("the image of 0.9.0 does not start with %s", name[1])
 				}
 			}
-			if strings.HasPrefix(env, "KINGBUS_") && !strings.Contains(got, env) {
-				t.Errorf("the image of %s loses %s", commit, env)
-			}
 		}
-	}
-	// The chart of 0.4.0 has given the variable to an older image, and the first replaced pod does not start.
-	broken := installed{pods: 3, ready: 2, updated: 1, env: "KINGBUS_MYSQL_ADVERTISE"}
-	out, err := renderIn(t, helm, broken.objects(), "packaging/chart", "--is-upgrade")
-	if err != nil || strings.Contains(out, broken.env) {
-		t.Errorf("the upgrade does not repair the release: %v\n%s", err, out)
 	}
 }

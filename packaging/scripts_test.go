@@ -35,9 +35,9 @@ func TestScripts(t *testing.T) {
 		{call: "postinstall.sh configure", want: settings},
 		{call: "postinstall.sh 1", want: settings},
 		{call: "postinstall.sh 1", instances: nodes, not: settings},
-		{call: "postinstall.sh configure 0.4.0", want: restarts, not: settings},
+		{call: "postinstall.sh configure 0.9.0", want: restarts, not: settings},
 		{call: "postinstall.sh 2", want: restarts, not: settings},
-		{call: "preremove.sh upgrade 0.5.0", instances: nodes, not: "systemctl"},
+		{call: "preremove.sh upgrade 0.10.0", instances: nodes, not: "systemctl"},
 		{call: "preremove.sh 1", instances: nodes, not: "systemctl"},
 		{call: "preremove.sh remove", instances: nodes, want: stops, not: "WARNING"},
 		{call: "preremove.sh 0", instances: nodes, want: stops, not: "WARNING"},
@@ -52,44 +52,6 @@ func TestScripts(t *testing.T) {
 		out := runScript(t, t.TempDir(), strings.Fields(tc.call), strings.Fields(tc.instances), tc.needed)
 		if !strings.Contains(out, tc.want) || tc.not != "" && strings.Contains(out, tc.not) {
 			t.Errorf("%+v:\n%s", tc, out)
-		}
-	}
-}
-
-// TestFormerDropIns: an upgrade takes the archive out of ReadWritePaths, and leaves all other lines alone.
-func TestFormerDropIns(t *testing.T) {
-	const before, after = "[Service]\nReadWritePaths=\nReadWritePaths=\"-/data\"\n", "\nRestrictSUIDSGID=no\n"
-	for _, tc := range []struct {
-		name, unit, archive, paths string
-		replaced                   bool
-	}{
-		{"kingbus", "kingbus", "file:///srv/archive", `"-/srv/archive"`, true},
-		{"kingbus", "kingbus", "file:///srv/archive/ # the NAS", "/srv/archive", true},
-		{"shop", "kingbus@shop", `"file:///my nas/shop"`, `"/my nas/"`, true},
-		{"shop", "kingbus", "file:///srv/archive", "/srv/archive", false},
-		{"kingbus", "kingbus-backup", "file:///srv/archive", "/srv/archive", false},
-		{"kingbus", "kingbus", "file:///srv/archive2", "/srv/archive", false},
-		{"kingbus", "kingbus", "file:///srv/archive", "/srv/archive /etc/hook", false},
-		{"kingbus", "kingbus", "file:///usr/local/archive", "/usr/local/archive", false},
-		{"kingbus", "kingbus", "s3://srv/archive", "/srv/archive", false},
-		// With these lines of an operator, the node could no longer write to the directory.
-		{"kingbus", "kingbus", "file:///srv/archive", "/srv\nProtectSystem=strict", false},
-		{"kingbus", "kingbus", "file:///srv/archive", "/srv/archive\nReadOnlyPaths=/srv", false},
-		{"kingbus", "kingbus", "file:///home/archive", "/home/archive\nProtectHome = read-only", false},
-	} {
-		dir, want := t.TempDir(), before+"ReadWritePaths="+tc.paths+after
-		file := filepath.Join(dir, tc.unit+".service.d", "directories.conf")
-		err := errors.Join(os.Mkdir(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(want), 0o644),
-			os.WriteFile(filepath.Join(dir, tc.name+".yaml"), []byte("archive: "+tc.archive+"\n"), 0o644))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if tc.replaced {
-			want = before + "ProtectSystem=full" + after
-		}
-		out := runScript(t, dir, []string{"postinstall.sh", "configure", "0.7.0"}, nil, false)
-		if got := contentOf(t, file); got != want || strings.Contains(out, "replaced") != tc.replaced {
-			t.Errorf("%+v:\n%s\n%s", tc, got, out)
 		}
 	}
 }

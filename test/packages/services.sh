@@ -168,17 +168,15 @@ mariadb_backup() {
 }
 
 # archive_mount restarts k3 while the archive's mount hangs, and then while it fails. A FUSE mount hangs as long as
-# its device is open and nobody reads it. The first restart is that of an upgrade, with the drop-in of 0.7.0.
+# its device is open and nobody reads it. The first restart is that of an upgrade.
 archive_mount() {
-	local file=/mnt/k3/etc/systemd/system/kingbus.service.d/directories.conf
 	prints full property k3 kingbus ProtectSystem
 	lacks /srv/archive property k3 kingbus ReadWritePaths
-	sed -i 's#^ProtectSystem=full#ReadWritePaths="-/srv/archive/mysql"#' $file
 	mknod /mnt/k3/fuse c 10 229
 	on k3 systemd-run --quiet --unit nas sh -c 'exec 7<>/fuse
 		mount -i -t fuse -o fd=7,rootmode=40000,user_id=0,group_id=0,allow_other nas /srv/archive && exec sleep infinity'
 	await on k3 grep -q 'fuse nas' /proc/self/mountinfo
-	prints '*replaced ReadWritePaths*' on k3 sh -s configure 0.7.0 <packaging/postinstall.sh
+	on k3 sh -s configure 0.9.0 <packaging/postinstall.sh
 	await on k3 kingbus health --ready
 	on k3 systemctl stop nas
 	on k3 systemctl restart kingbus

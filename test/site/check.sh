@@ -2,10 +2,10 @@
 # Runs the life of a small site with bin/kingbus and the Ansible collection: `make machines-check`. It prints
 # the commands, pauses and notifications of each step, and judges no duration.
 #
-#	test/site/check.sh [distribution|address|SERVER|month-SERVER|interrupted|replica|upgrade-SERVER[-VERSION]]…
+#	test/site/check.sh [distribution|address|SERVER|month-SERVER|interrupted|replica|upgrade-SERVER]…
 #
 # SERVER is mariadb or mysql. The first four are the default, with both servers.
-# An upgrade starts from 0.6.0, unless it names a later release.
+# An upgrade starts from 0.9.0.
 # With KEEP=1, a failed site stays up for site.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -17,17 +17,15 @@ site() { test/site/site.sh "$1" $name "${@:2}"; }
 trap '[[ $? != 0 && ${KEEP:-} ]] && echo "the site $name stays up" || site down; rm -r "$work"' EXIT
 packaging/package.sh deb "$version" "$(go env GOARCH)" "$work/kingbus.deb" >/dev/null
 
-# build_old RELEASE makes the package of an old release in $old, with its own binary, units and scripts.
+# build_old makes the package and the collection of 0.9.0 in $old, with their own binary, units and scripts.
+old=$work/old
 build_old() {
-	local -A commits=([0.6.0]=37f32b75 [0.7.0]=f938cb41 [0.8.0]=58629754 [0.9.0]=37f49e19)
-	old=$work/$1
 	[ ! -e "$old" ] || return 0
 	mkdir -p "$old/kept"
-	git archive "${commits[$1]}" | tar --extract --directory "$old"
-	MAKEFLAGS='' make --directory "$old" deb VERSION="$1" >/dev/null
+	git archive 37f49e19 | tar --extract --directory "$old"
+	MAKEFLAGS='' make --directory "$old" deb VERSION=0.9.0 >/dev/null
 	mv "$old"/bin/kingbus_*.deb "$old/kept/old.deb"
-	mv "$old/docs" "$old/kept"
-	[ "$1" = 0.6.0 ] || "$old/packaging/collection.sh" "$1" "$old/kept/collection"
+	"$old/packaging/collection.sh" 0.9.0 "$old/kept/collection"
 }
 
 for part; do
@@ -45,9 +43,8 @@ for part; do
 		site up "${part#month-}" "$work/kingbus.deb"
 		site in source test/site/life.sh month
 	elif [[ $part == upgrade-* ]]; then
-		IFS=- read -r _ server release <<<"$part"
-		build_old "${release:-0.6.0}"
-		site up "$server" "$work/kingbus.deb"
+		build_old
+		site up "${part#upgrade-}" "$work/kingbus.deb"
 		site in cp -r "$old"/kept/* /mnt/packages
 		site in source test/site/life.sh way-back
 	else

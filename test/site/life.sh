@@ -130,13 +130,12 @@ has_finding() { [[ $(on k3 kingbus check) == *"$1"* ]]; }
 
 # refuse_difference gives the replica another time zone for a while.
 refuse_difference() {
-	local zone own
-	zone=$(sql db1 'SELECT @@GLOBAL.time_zone') own=$(sql r1 'SELECT @@GLOBAL.time_zone')
+	local zone
+	zone=$(sql db1 'SELECT @@GLOBAL.time_zone')
 	sql r1 "SET GLOBAL time_zone = '+05:00'"
 	await has_finding +05:00
 	refused 'time_zone.*kingbus finding accept other_settings r1' patch -e kingbus_reboot=always
 	sql r1 "SET GLOBAL time_zone = '$zone'"
-	[ "$zone" = "$own" ] || put r1 /etc/mysql/conf.d/shop.cnf </mnt/db1/etc/mysql/conf.d/shop.cnf # after 0.7.0
 	await eval '! has_finding +05:00'
 }
 

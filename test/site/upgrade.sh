@@ -1,21 +1,11 @@
-# For life.sh: a site of 0.6.0 or later tries this version, goes back, and then upgrades for good. check.sh provides the
-# old package as /packages/old.deb, its manual as /packages/docs, and its collection, if any, as /packages/collection.
+# For life.sh: a site of 0.9.0 tries this version, goes back, and then upgrades for good. check.sh provides the old
+# package as /packages/old.deb, and its collection as /packages/collection.
 # shellcheck disable=SC2034,SC2154 # site.sh and life.sh share their variables
 
-upgrade_steps=(set_up_old upgrade adopt crash_source lose_source replace_machine refuse_settings downgrade use_old
-	upgrade finish refuse_downgrade adopt)
-nodes=(db1 r1 k3) old_format=8
-if [ -d "$packages/collection" ]; then
-	old_format=9
-	case $(dpkg-deb --field "$packages/old.deb" Version) in
-	0.8.0*) old_format=10 ;;
-	0.9.0*) old_format=11 ;;
-	esac
-	upgrade_steps=(set_up_with_old_collection adopt refuse_difference upgrade keep_files run_again downgrade use_old
-		upgrade finish refuse_downgrade)
-fi
+upgrade_steps=(set_up_with_old_collection adopt refuse_difference upgrade keep_files run_again refuse_settings downgrade
+	use_old upgrade crash_source lose_source replace_machine finish refuse_downgrade)
+nodes=(db1 r1 k3) old_format=11
 
-# The playbook of 0.7.0 leaves the replica with other settings than the source. That stops patch, but not setup.
 set_up_with_old_collection() {
 	sql db1 'REVOKE ALL ON *.* FROM shop; GRANT ALL ON shop.* TO shop' # it would hang behind these commits
 	put db1 /etc/mysql/conf.d/shop.cnf <<<$'[mysqld]\ndefault_time_zone = +01:00'
@@ -26,72 +16,6 @@ set_up_with_old_collection() {
 	install_collection /mnt/collection
 	write_to 127.0.0.1
 	runs old.deb $old_format
-}
-
-# old_lines PAGE FIRST LAST prints lines of the old manual.
-old_lines() { sed -n "s/^   //; /^$2/,/^$3/p" "$packages/docs/$1.md"; }
-prepare_old() { run db1 "echo dba-secret | kingbus server prepare db1 r1 --user dba --yes --password-file - $*"; }
-
-# set_up_old follows the production pages of 0.6.0, which had no playbooks.
-set_up_old() {
-	local name listen='--primary-listen 0.0.0.0:6446'
-	sql db1 'REVOKE ALL ON *.* FROM shop; GRANT ALL ON shop.* TO shop' # as those pages demand
-	for name in "${nodes[@]}"; do
-		run "$name" 'dpkg --install /packages/old.deb'
-		run "$name" 'groupadd --gid 2500 kingbus-archive; usermod -aG kingbus-archive kingbus'
-	done
-	run k3 'chgrp kingbus-archive /srv/archive; chmod 2770 /srv/archive'
-	run k3 "kingbus init --archive file:///srv/archive --reads --failover auto $listen"
-	for name in db1 r1; do
-		run k3 "kingbus node token | ssh $name kingbus join k3 $listen"
-		sql $name "SET sql_log_bin = 0; CREATE USER dba IDENTIFIED BY 'dba-secret';
-			GRANT ALL ON *.* TO dba WITH GRANT OPTION"
-	done
-	run k3 'kingbus config set rejoin=rewind failover-limit=3 primary-networks=10.77.0.0/24'
-	"prepare_old_$server"
-	await on k3 kingbus finding accept unseen_rewind
-	schedule_old_backups
-
-	cp /mnt/k3/etc/kingbus/keys/ca.pem /mnt/app/etc/haproxy/kingbus-ca.pem
-	old_lines find-source 'listen source' '```' |
-		sed '/```/,$d; /server k/s/3306/6446/; s/k1/db1/g; s/k2/r1/g' >>/mnt/app/etc/haproxy/haproxy.cfg
-	run app 'systemctl restart haproxy'
-	write_to 127.0.0.1
-
-	sed -i '/^kingbus_applications:/,+1d' inventory.yml
-	echo 'kingbus_dba_user: dba' >>group_vars/all.yml
-	cp "$packages/old.deb" .
-	runs old.deb $old_format
-}
-
-prepare_old_mysql() { prepare_old --backup-password-file backup.pw --confirm-gtids; }
-
-prepare_old_mariadb() {
-	local name archive='--archive file:///srv/archive --archive-identity-file /etc/kingbus/keys/archive.key'
-	for name in db1 r1; do # that manual assumes a server that listens on the network
-		run $name 'sed -i /^bind-address/d /etc/mysql/mariadb.conf.d/50-server.cnf'
-		run $name 'systemctl disable --now mariadb.socket; systemctl restart mariadb'
-	done
-	prepare_old --backup-password-file backup.pw
-	for name in db1 r1; do
-		prints '*' on $name sh -ec "$(old_lines production-mariadb 'cd .etc.mysql' 'systemctl restart')"
-	done
-	run k3 "kingbus source change --accept-key ''; kingbus source start"
-	await_commits
-	run db1 "kingbus backup create --from db1 --password-file backup.pw $archive"
-	run r1 'systemctl stop mariadb; mv /var/lib/mysql /var/lib/mysql.old'
-	run r1 "kingbus restore into /var/lib/mysql --to latest --start mariadb --replica $archive"
-	prepare_old
-	for name in mariadb_rewind replica_writers; do await on k3 kingbus finding accept $name; done
-}
-
-schedule_old_backups() {
-	cp /mnt/db1/root/backup.pw /mnt/r1/root
-	on r1 sh -ec 'install -d -g mysql -m 750 /etc/kingbus-backup
-		install -o mysql -m 400 /etc/kingbus/keys/archive.key backup.pw /etc/kingbus-backup
-		sed "s#s3://.*#file:///srv/archive#; s#REPLICA#r1#" /usr/share/kingbus/backup.env >/etc/kingbus-backup/backup.env'
-	drop_in r1 kingbus-backup.service '[Service]' ReadWritePaths=/srv/archive SupplementaryGroups=kingbus-archive
-	run r1 'systemctl start kingbus-backup.service; systemctl enable --now kingbus-backup.timer'
 }
 
 # runs DEB FORMAT checks the process of each node, the data format, and the protection.
@@ -132,7 +56,7 @@ upgrade() {
 	prints "*HELD at data format $old_format*" on k3 kingbus status
 }
 
-# adopt adds what 0.6.0 does not know: the notifications and the handover.
+# adopt runs the new setup at the old site.
 adopt() {
 	play setup
 	run k3 'kingbus notify test'
@@ -182,16 +106,15 @@ refuse_line() {
 
 refuse_settings() {
 	refused 'No machine has a newer' downgrade
-	refuse_line /etc/kingbus/kingbus.yaml 'inject-empty: true' inject-empty
-	refuse_line /etc/kingbus-backup/backup.env 'CREATE_OPTIONS="--once-within 1h"' once-within
-	refuse_line /etc/kingbus-backup/backup.env KINGBUS_INJECT_EMPTY=true INJECT_EMPTY
-	[ "$server" != mariadb ] || refuse_line /etc/mysql/conf.d/kingbus.cnf 'init_slave = /*kingbus-starts*/' skip_slave
+	refuse_line /etc/kingbus/kingbus.yaml 'archive-unencrypted: true' archive-unencrypted
+	refuse_line /etc/kingbus-backup/backup.env 'CREATE_OPTIONS="--despite backup"' despite
+	refuse_line /etc/kingbus-backup/backup.env KINGBUS_ARCHIVE_UNENCRYPTED=true ARCHIVE_UNENCRYPTED
 }
 
 downgrade() {
 	play downgrade -e kingbus_package=old.deb
 	runs old.deb $old_format
-	if [ $old_format = 8 ]; then refused 'needs kingbus 0.7.0' setup; else play setup; fi
+	play setup
 }
 
 # use_old restarts each server while it is a replica, and makes and tests a backup.

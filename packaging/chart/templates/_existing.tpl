@@ -28,24 +28,6 @@ So it would stop a ready pod while an earlier one is not ready.
 {{- end }}
 {{- end }}
 
-{{- /*
-"true" if the image is known to accept KINGBUS_MYSQL_ADVERTISE: by its tag, or because it runs with it. 0.3.0
-does not start with that variable, 0.4.0 needs it, and later releases also read DEFAULT_MYSQL_ADVERTISE.
-*/ -}}
-{{- define "kingbus.acceptsAdvertise" -}}
-{{- $accepts := regexMatch ":v?0\\.4\\.[^/]*$" .Values.image }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- if not (include "kingbus.stalled" .) }}
-{{- range $container := .spec.template.spec.containers }}
-{{- range .env }}
-{{- $accepts = or $accepts (and (eq $container.image $.Values.image) (eq .name "KINGBUS_MYSQL_ADVERTISE")) }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- if $accepts }}true{{ end }}
-{{- end }}
-
 {{- /* Kubernetes refuses a new size with an error that names neither the field nor a way on. */ -}}
 {{- define "kingbus.checkStorage" -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
@@ -58,7 +40,7 @@ does not start with that variable, 0.4.0 needs it, and later releases also read 
 
 {{- /*
 The retention limit of the chart: half of a volume, or "". It is not the default, because even a new release
-may get volumes that have more binlog. The ConfigMap remembers the limit, which the chart 0.4.0 set without a value.
+may get volumes that have more binlog. The ConfigMap remembers the limit.
 */ -}}
 {{- define "kingbus.retainSize" -}}
 {{- $settings := .Values.settings | default dict }}

@@ -77,9 +77,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $all := dict "peer-listen" "0.0.0.0:8407" }}
 {{- $_ := set $all "peer-secret-file" "/etc/kingbus/secret/peer-secret" }}
 {{- $service := printf "%s.$(POD_NAMESPACE).svc:%d" .Release.Name (int .Values.service.port) }}
-{{- if include "kingbus.acceptsAdvertise" . }}
-{{- $_ = set $all "mysql-advertise" $service }}
-{{- else if not (hasKey .Values.settings "mysql-advertise") }}
+{{- if not (hasKey .Values.settings "mysql-advertise") }}
 - name: DEFAULT_MYSQL_ADVERTISE
   value: {{ quote $service }}
 {{- end }}

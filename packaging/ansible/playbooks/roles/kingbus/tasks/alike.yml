@@ -1,5 +1,5 @@
 ---
-# patch moves the source to a replica. The cluster may still run an old version, so this uses only what 0.6.0 has.
+# patch moves the source to a replica.
 - name: Look for differences between the servers
   ansible.builtin.import_tasks: differences.yml
   vars:

@@ -26,34 +26,3 @@
     that: ansible_play_hosts | map('extract', hostvars, ['kb_old', 'stdout']) | map('from_json') | map(attribute='older') is any
     fail_msg: No machine has a newer version than this package. Set kingbus_package to the old .deb of kingbus.
     quiet: true
-
-- name: Remove what setup has added for 0.7.0
-  when: (kb_old.stdout | from_json).data_format < 9
-  block:
-    - name: Remove the notifications
-      ansible.builtin.lineinfile:
-        path: /etc/kingbus/environment
-        regexp: ^\s*KINGBUS_(NOTIFY|HEARTBEAT)_URL_FILE\s*=
-        state: absent
-      diff: false
-
-    - name: Remove those that a new node has got from the cluster
-      ansible.builtin.lineinfile: {path: /etc/kingbus/kingbus.yaml, regexp: "^(notify|heartbeat)-url-file:", state: absent}
-      diff: false
-
-    - name: Let a MariaDB start its replication by itself
-      ansible.builtin.lineinfile:
-        path: /etc/mysql/mariadb.conf.d/zz-kingbus-start.cnf
-        regexp: ^(skip_slave_start|init_slave) =
-        state: absent
-
-    # The unit hands over only if its server stops, too.
-    - name: Remove the handover
-      ansible.builtin.shell: |
-        set -e
-        find /etc/systemd/system -name kingbus-handover.conf -print -delete
-        systemctl daemon-reload
-        systemctl stop 'kingbus-handover@*'
-        systemctl reset-failed 'kingbus-handover@*'
-      register: kb_removed
-      changed_when: kb_removed.stdout | length > 0

@@ -1,16 +1,12 @@
 ---
-# Only the source's machine can read its option files. With an older kingbus there, the copy gets only the variables.
+# Only the source's machine can read its option files.
 # The output can contain secrets, but the warnings and errors cannot.
 - name: Read the options of the source
   ansible.builtin.command:
-    cmd: >-
-      kingbus server options {{ '--all' if local else hostvars[kb_source].kb_address | quote }} --show-secrets
-      --user {{ kingbus_dba_user }} --password-file -
+    cmd: kingbus server options --all --show-secrets --user {{ kingbus_dba_user }} --password-file -
     stdin: "{{ kingbus_dba_password }}"
   register: kb_options
-  delegate_to: "{{ kb_source if local else inventory_hostname }}"
-  vars:
-    local: "{{ hostvars[kb_source].kb_can_install }}"
+  delegate_to: "{{ kb_source }}"
   changed_when: false
   failed_when: false
   no_log: true

@@ -12,7 +12,7 @@
   register: kb_files
   changed_when: false
 
-# A server is stranded if it waits for a cluster that does not know it, as the playbook of 0.7.0 could leave it.
+# A server is stranded if it waits for a cluster that does not know it, as when a site begins a new cluster.
 - name: Note whether its setup is unfinished
   ansible.builtin.set_fact:
     kb_unfinished: "{{ inventory_hostname not in kb_managed or kb_compare_marker in kb_files.stdout_lines }}"
@@ -25,7 +25,7 @@
     cmd: "{{ kb_install }} --dry-run {{ '--before-copy' if kb_copy else '' }}"
     stdin: "{{ kingbus_dba_password }}"
   register: kb_needs
-  when: kb_unfinished and kb_can_install and kb_node.setup not in ['init', 'join'] # such a node may not run yet
+  when: kb_unfinished and kb_node.setup not in ['init', 'join'] # such a node may not run yet
   changed_when: false
   failed_when: false
   no_log: true

@@ -89,7 +89,6 @@
   vars:
     kb_flags: --memory-limit none
     kb_last: true
-  when: kb_can_install
 
 # `kingbus server install` does this on a machine with a node.
 - name: Let a server without a node verify the nodes
@@ -131,7 +130,6 @@
       {{ kb_is_node and kb_unfinished
       and (kb_source in kb_unfinished_servers or 0 in kb_servers | map('extract', hostvars, ['kb_weekly', 'rc'])) }}
   register: kb_scheduled
-  when: kb_can_install
   changed_when: kb_scheduled.rc == 0 and (kb_scheduled.stdout | from_json).changed
 
 - name: Note that the setup of the server is finished
