@@ -34,8 +34,8 @@ var readsText = map[string]string{
 	"dump.start": "MySQL's text, in the words of MariaDB", "instance.readApplier": "MySQL",
 	"instance.readThreads": "MySQL", "instance.fits": "MySQL", "mysqlctl.FailedAt": "MySQL",
 	"instance.AwaitsLock": "MySQL", "mysqlctl.Blocked": "MySQL", "service.Values": "the help of mysqld",
-	"backup.checksum":   "MariaDB; the text only selects advice",
-	"backup.isDiskFull": "the system's text in several errors of CLONE",
+	"integrity.QueryChecksum": "MariaDB; the text only selects advice",
+	"backup.isDiskFull":       "the system's text in several errors of CLONE",
 }
 
 var (

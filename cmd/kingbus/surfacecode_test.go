@@ -23,7 +23,7 @@ import (
 	"kingbus/cmd/kingbus/internal/repair"
 	"kingbus/cmd/kingbus/internal/setup"
 	"kingbus/internal/mysql/sysvar"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/setup/install"
 	"kingbus/internal/setup/prepare"
 	"kingbus/internal/storage/archive/backups"
@@ -52,7 +52,7 @@ func ownJSON() map[string]any {
 		"node certificate":       []operate.Reissued{},
 		"recover":                repair.Recovered{},
 		"recover --from-archive": repair.RecoveredArchive{},
-		"restore into":           backup.Outcome{},
+		"restore into":           restorer.Outcome{},
 		"restore replay":         binlogs.Restored{},
 		"restore table":          binlogs.RestoredTables{},
 		"server compare":         operate.Compared{},

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strings"
 
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 )
 
 // tableChanges is the number of transactions after the backup. One in a hundred changes the restored table.
@@ -75,7 +75,7 @@ func (u *backedUp) copyTable(ctx context.Context, way string, flags ...string) e
 	}
 	var result struct {
 		Plan struct {
-			Replay backup.Way `json:"replay"`
+			Replay restorer.Way `json:"replay"`
 		} `json:"plan"`
 	}
 	if err := json.Unmarshal(out.Bytes(), &result); err != nil {

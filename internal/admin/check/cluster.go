@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/cluster"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/replication/readproxy"
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/replication/source"
@@ -134,7 +134,7 @@ func recoveryMeaning(c Cluster) string {
 		text += ". The archive has no backup from `kingbus backup create`"
 	}
 	if c.Archive != nil && c.Archive.Backups.Any() {
-		text += ". Time and disk space of a restore: " + backup.CostText(c.Archive.Backups.Test)
+		text += ". Time and disk space of a restore: " + restorer.CostText(c.Archive.Backups.Test)
 	}
 	if c.Archive != nil && len(c.Members) > 1 {
 		text += ". Each node that is up can read the archive; writing to it was checked only on the leader"

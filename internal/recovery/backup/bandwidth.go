@@ -31,7 +31,7 @@ func (c *creation) limited(ctx context.Context, tool scratch.Command, d *donor) 
 	if c.Bandwidth == 0 && !d.plugins.Has("rocksdb") {
 		return func() error { return tool.Run(ctx) }, nil
 	}
-	mbstream, err := c.server.Program.Tool("mbstream")
+	mbstream, err := c.copy.Server.Program.Tool("mbstream")
 	if err != nil {
 		return nil, fmt.Errorf("%w. Install the package mariadb-backup", err)
 	}
@@ -39,7 +39,7 @@ func (c *creation) limited(ctx context.Context, tool scratch.Command, d *donor) 
 }
 
 func (c *creation) stream(ctx context.Context, tool scratch.Command, mbstream string) error {
-	if err := cmp.Or(os.Mkdir(c.server.DataDir, 0o700), tool.Owner.Take(c.server.DataDir)); err != nil {
+	if err := cmp.Or(os.Mkdir(c.copy.Server.DataDir, 0o700), tool.Owner.Take(c.copy.Server.DataDir)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -50,7 +50,7 @@ func (c *creation) stream(ctx context.Context, tool scratch.Command, mbstream st
 		tool.Args = append(tool.Args, "--parallel=1")
 	}
 	unpack := scratch.Command{
-		Path: mbstream, Owner: tool.Owner, Writable: tool.Writable, Args: []string{"-x", "-C", c.server.DataDir},
+		Path: mbstream, Owner: tool.Owner, Writable: tool.Writable, Args: []string{"-x", "-C", c.copy.Server.DataDir},
 		Stdin: pace.New(c.Bandwidth).Reader(ctx, from),
 	}
 	unpacked := make(chan struct{})

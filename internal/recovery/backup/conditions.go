@@ -7,10 +7,9 @@ import (
 	"strings"
 
 	"kingbus/internal/health"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/recovery/backup/datacopy"
 	"kingbus/internal/recovery/backup/scratch"
-	"kingbus/internal/storage/history"
 )
 
 // This file has the conditions that a server must meet before it is copied. They do no I/O. Those that
@@ -27,7 +26,7 @@ func judgeDonor(st instance.State, p scratch.Program, b health.Backup) error {
 	case len(found) > 0:
 		return found.Refusal()
 	case empty && st.Channel == nil && !st.ReadOnly:
-		return errNoTransactions
+		return datacopy.ErrNoTransactions
 	case empty:
 		return errUnattached
 	case st.MariaDB() || p.MariaDB():
@@ -36,38 +35,12 @@ func judgeDonor(st instance.State, p scratch.Program, b health.Backup) error {
 	copying := health.Case{State: st, Recipient: &instance.State{Version: p.Version}}
 	if found := health.Judge(copying).With(health.BlocksCopy); len(found) > 0 {
 		err := fmt.Errorf("%s. Install %s here, or name it with --mysqld", found[0].Text, scratch.Release(st.Version))
-		return refusal{"the backup machine lacks its version", err}
+		return datacopy.Refuse("the backup machine lacks its version", err)
 	}
 	return p.Opens(st.Version)
 }
 
 func isUnknown(f health.Finding) bool { return f.Unknown }
-
-// judgeCopy returns the obstacles in the data of a started copy. Its settings are not those of the donor.
-func judgeCopy(st instance.State, handed bool) error {
-	st.Known &= instance.Tables | instance.Files
-	return health.OfDonor(health.Case{State: st}, health.Backup{Handed: handed}).Refusal()
-}
-
-// judgeGaps refuses a copy that may have executed transactions whose GTIDs it lacks, as after a crash without a synced
-// binlog. A parallel applier also leaves gaps, but only in the GTIDs of other servers. A row change that is applied
-// twice usually fails, whereas a statement like DROP TABLE IF EXISTS silently destroys later work. statement is the
-// first transaction in the gaps that has one, or zero.
-func judgeGaps(uuid string, gaps gtid.Set, statement gtid.GTID) error {
-	const rebuild = "copy another server, and replace the data of this one with `kingbus server rejoin NAME " +
-		"--rebuild --force-copy`. If it is the source, switch over first"
-	switch {
-	case history.Wrote(uuid, gaps):
-		return refusal{"it has lost GTIDs of its own transactions", fmt.Errorf("the server has lost the GTIDs of "+
-			"transactions that it has committed itself, as in a crash: %s. It may have their changes, so a replay "+
-			"could apply them twice. To go on, %s", gaps.Brief(shownGTIDs), rebuild)}
-	case !statement.IsZero():
-		return refusal{"its GTIDs have a gap that holds a statement", fmt.Errorf("the copy lacks the GTID %s, but has "+
-			"later ones. That transaction has a statement, which could destroy data if the server has already run it. "+
-			"If the server was still applying it, run the command again. If the gap stays, %s", statement, rebuild)}
-	}
-	return nil
-}
 
 // errUnattached is for a server whose data may be between two steps of a rewind or a rebuild.
 var errUnattached = errors.New("it is neither the source nor a replica with data, so a rewind or a rebuild may be " +

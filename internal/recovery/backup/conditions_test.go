@@ -1,6 +1,8 @@
 package backup
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestJudgeMachine(t *testing.T) {
 	wantError(t, judgeOpenFiles(1500, 4096), "")

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/recovery/backup/datacopy"
 	"kingbus/internal/recovery/backup/scratch"
 )
 
@@ -24,46 +24,35 @@ func (c *creation) copyServer(ctx context.Context) error {
 		return fmt.Errorf("--work-dir: %w", err)
 	}
 	d, err := c.awaitDonor(ctx)
-	if err = errors.Join(err, c.closeArchive()); err != nil {
+	if err = errors.Join(err, c.copy.CloseArchive()); err != nil {
 		return err
 	}
-	c.uuid, c.manifest.Server.UUID = d.state.UUID, d.state.UUID
-	c.before, c.manifest.Server.Name, c.details.Variables = d.state.Executed, d.Name, d.changed
+	c.copy.UUID, c.copy.Manifest.Server.UUID = d.state.UUID, d.state.UUID
+	c.copy.Before, c.copy.Manifest.Server.Name, c.details.Variables = d.state.Executed, d.Name, d.changed
 	c.details.Defaults = d.defaults
-	c.server.Options = inheritedOf(d.state.Variables)
-	c.server.Plugins, c.server.RollBack = d.plugins, d.state.MariaDB()
+	c.copy.Server.Options = scratch.InheritedOf(d.state.Variables)
+	c.copy.Server.Plugins, c.copy.Server.RollBack = d.plugins, d.state.MariaDB()
 	local, copyIt := "", c.clone
 	if d.state.MariaDB() {
 		local, copyIt = d.state.Variables["datadir"], c.mariaBackup
-		d.files.Bytes += sizeOfFiles(local, ".MAD", ".MAI", ".MYD", ".MYI", ".ARZ", ".CSV", ".sst")
+		d.files.Bytes += scratch.SizeOfFiles(local, ".MAD", ".MAI", ".MYD", ".MYI", ".ARZ", ".CSV", ".sst")
 	}
 	if err := c.begin(d.state.Version, local); err != nil {
 		return err
 	}
-	c.server.DataDir = filepath.Join(c.work.Path, "data")
+	c.copy.Server.DataDir = filepath.Join(c.work.Path, "data")
 	// The rest is for the redo log of the copy, and for the empty server that runs CLONE.
-	if err := c.Room.need(c.WorkDir, d.files.Bytes+d.files.Bytes/10+512<<20); err != nil {
+	if err := c.Room.Need(c.WorkDir, d.files.Bytes+d.files.Bytes/10+512<<20); err != nil {
 		return fmt.Errorf("--work-dir: %w", err)
 	}
-	lacking, err := c.server.Program.Lacks(ctx, c.server.Owner, c.work.Path, d.plugins)
-	if err = cmp.Or(err, judgeLibraries(c.server.Program, lacking), c.prepareKeys(ctx, d)); err != nil {
+	lacking, err := c.copy.Server.Program.Lacks(ctx, c.copy.Server.Owner, c.work.Path, d.plugins)
+	if err = cmp.Or(err, judgeLibraries(c.copy.Server.Program, lacking), c.prepareKeys(ctx, d)); err != nil {
 		return fmt.Errorf("%s: %w", d.Name, err)
 	}
 	if err := copyIt(ctx, d); err != nil {
 		return err
 	}
 	return c.placeKeys()
-}
-
-// inheritedOf returns the variables that a scratch server takes over.
-func inheritedOf(variables map[string]string) map[string]string {
-	options := map[string]string{}
-	for _, name := range scratch.Inherited {
-		if value, has := variables[name]; has {
-			options[name] = value
-		}
-	}
-	return options
 }
 
 // runCopy verifies the donor again, and then calls run. CLONE and mariadb-backup log in by themselves, and know no
@@ -82,7 +71,7 @@ func (c *creation) watchCopy(d *donor, run func() error) error {
 	go func() { ended <- run() }()
 	for {
 		began := time.Now()
-		c.Progress(step, "", min(sizeOfFiles(c.server.DataDir, ""), all-1), all)
+		c.Progress(step, "", min(scratch.SizeOfFiles(c.copy.Server.DataDir, ""), all-1), all)
 		select {
 		case <-time.After(time.Second + 10*time.Since(began)):
 		case err := <-ended:
@@ -106,22 +95,6 @@ func adviceAfterCopy(err error) string {
 	return "\nIf a failover, a switchover or a restart has ended the copy, run the command again"
 }
 
-// sizeOfFiles adds up the files with one of some suffixes. It leaves out those that it cannot see.
-func sizeOfFiles(dir string, suffixes ...string) (size uint64) {
-	_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		for _, suffix := range suffixes {
-			if err != nil || !strings.HasSuffix(path, suffix) {
-				continue
-			}
-			if info, err := e.Info(); err == nil {
-				size += uint64(info.Size())
-			}
-		}
-		return nil
-	})
-	return size
-}
-
 // shareCA returns the path of a copy of the donor's CA that the owner can read.
 func (c *creation) shareCA(d *donor) (string, error) {
 	text, err := textfile.ReadTrimmed(d.CA)
@@ -129,13 +102,13 @@ func (c *creation) shareCA(d *donor) (string, error) {
 		return "", err
 	}
 	path := filepath.Join(c.work.Path, "ca.pem")
-	return path, c.server.Owner.WriteFile(path, text)
+	return path, c.copy.Server.Owner.WriteFile(path, text)
 }
 
 // clone lets an empty scratch server copy a MySQL.
 func (c *creation) clone(ctx context.Context, d *donor) (err error) {
-	c.manifest.Method = "clone"
-	cfg := c.server
+	c.copy.Manifest.Method = "clone"
+	cfg := c.copy.Server
 	cfg.DataDir = filepath.Join(c.work.Path, "recipient")
 	cfg.Recipient = &scratch.Recipient{Dir: c.work.Path, Port: d.Port}
 	cfg.Args = []string{
@@ -159,7 +132,7 @@ func (c *creation) clone(ctx context.Context, d *donor) (err error) {
 	}
 	defer func() { err = errors.Join(err, s.Close(), os.RemoveAll(cfg.DataDir)) }()
 	sql := fmt.Sprintf("CLONE INSTANCE FROM %s@%s:%d IDENTIFIED BY %s DATA DIRECTORY = %s", instance.Literal(d.User),
-		instance.Literal(d.Host), d.Port, instance.Literal(d.Password), instance.Literal(c.server.DataDir))
+		instance.Literal(d.Host), d.Port, instance.Literal(d.Password), instance.Literal(c.copy.Server.DataDir))
 	if d.tls {
 		sql += " REQUIRE SSL"
 	}
@@ -173,20 +146,21 @@ func (c *creation) clone(ctx context.Context, d *donor) (err error) {
 
 // mariaBackup copies a MariaDB of this machine, and prepares the copy.
 func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
-	c.manifest.Method = "mariadb-backup"
-	tool, err := c.server.Program.Tool("mariadb-backup")
+	c.copy.Manifest.Method = "mariadb-backup"
+	tool, err := c.copy.Server.Program.Tool("mariadb-backup")
 	if err != nil {
 		return fmt.Errorf("%w. Install the package mariadb-backup", err)
 	}
 	// The password is in a file, because all users see a command line.
 	quoted := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`)
 	login := filepath.Join(c.work.Path, "login.cnf")
-	if err := c.server.Owner.WriteFile(login, "[client]\npassword=\""+quoted.Replace(d.Password)+"\"\n"); err != nil {
+	text := "[client]\npassword=\"" + quoted.Replace(d.Password) + "\"\n"
+	if err := c.copy.Server.Owner.WriteFile(login, text); err != nil {
 		return err
 	}
-	target := "--target-dir=" + c.server.DataDir
+	target := "--target-dir=" + c.copy.Server.DataDir
 	run := scratch.Command{
-		Path: tool, Owner: c.server.Owner, Writable: []string{c.work.Path}, Ports: []uint16{d.Port}, Sockets: true,
+		Path: tool, Owner: c.copy.Server.Owner, Writable: []string{c.work.Path}, Ports: []uint16{d.Port}, Sockets: true,
 		Args: []string{
 			"--defaults-file=" + login, "--backup", target, "--parallel=4", "--protocol=tcp", "--host=" + d.Host,
 			"--port=" + strconv.Itoa(int(d.Port)), "--user=" + d.User,
@@ -198,14 +172,15 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 	}
 	run.Args = append(run.Args, tls...)
 	// Only root can read that directory of the file system. The option might also match a database of that name.
-	if dir := d.state.Variables["datadir"]; hasFile(dir, "lost+found") && !hasFile(dir, "lost@002bfound") {
+	dir := d.state.Variables["datadir"]
+	if scratch.HasFile(dir, "lost+found") && !scratch.HasFile(dir, "lost@002bfound") {
 		run.Args = append(run.Args, "--databases-exclude=lost+found")
 	}
 	limit, err := scratch.RaiseOpenFiles()
 	if err = cmp.Or(err, judgeOpenFiles(d.files.Tablespaces, limit)); err != nil {
 		return fmt.Errorf("%s: %w", d.Name, err)
 	}
-	if err := checkReadable(ctx, run, d.state.Variables["datadir"]); err != nil {
+	if err := checkReadable(ctx, run, dir); err != nil {
 		return err
 	}
 	copyIt, err := c.limited(ctx, run, d)
@@ -217,11 +192,11 @@ func (c *creation) mariaBackup(ctx context.Context, d *donor) error {
 	}
 	c.Progress("preparing the copy", "", 0, 0)
 	run.Ports, run.Sockets = nil, false
-	run.Args = []string{"--defaults-file=" + filepath.Join(c.server.DataDir, "backup-my.cnf"), "--prepare", target}
+	run.Args = []string{"--defaults-file=" + filepath.Join(c.copy.Server.DataDir, "backup-my.cnf"), "--prepare", target}
 	if err := errors.Join(os.Remove(login), run.Run(ctx)); err != nil {
 		return fmt.Errorf("prepare the copy: %w", err)
 	}
-	c.told, err = toolPosition(c.server.DataDir)
+	c.copy.FoundGTIDs, err = datacopy.ToolPosition(c.copy.Server.DataDir)
 	return err
 }
 

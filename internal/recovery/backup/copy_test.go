@@ -28,7 +28,7 @@ func TestAdviceAfterCopy(t *testing.T) {
 // TestFullDiskIsOwnCause: a full work directory is no fault of the replica, and no reason to copy the source.
 func TestFullDiskIsOwnCause(t *testing.T) {
 	for _, err := range []error{
-		new(Room).need(t.TempDir(), 1<<62),
+		new(scratch.Room).Need(t.TempDir(), 1<<62),
 		errors.New("Error writing file 't.ibd' (errno: 28 - No space left on device)"),
 		&os.PathError{Op: "mkdir", Path: "work", Err: syscall.ENOSPC},
 	} {

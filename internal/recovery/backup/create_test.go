@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/recovery/backup/scratch"
-	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/stream"
 )
 
@@ -45,79 +43,16 @@ func TestJudgeDonor(t *testing.T) {
 	}
 }
 
-func TestReadHanded(t *testing.T) {
-	binlog := func(flags string) string {
-		zeros := strings.Repeat("\x00", 50)
-		return "\xfebin" + zeros[:17] + flags + "\x00\x04\x0011.8.9-MariaDB" + zeros
-	}
-	for want, more := range map[string]map[string]string{
-		"11.8.2-MariaDB [] 0-1-7":   {"r.index": "./r.000001", "r.000001": binlog("\x40")},
-		"11.8.9-MariaDB [b.000002]": {"b.index": "/db/b.000001\n/db/b.000002\n", "b.000002": binlog("\x01")},
-		"8.4.2 []":                  {"mysql.ibd": "12345678\x00\x01\x3a\x12", "undo_001": "", "undo_002": ""},
-		"the last file of b.index":  {"b.index": "./b.000001"},
-		"is not prepared":           {"mariadb_backup_checkpoints": "backup_type = full-backuped"},
-		"only some tables":          {"xtrabackup_info": "partial = Y"},
-		"never started":             {"ddl_recovery.log": ""},
-		"no GTIDs":                  {"mariadb_backup_binlog_info": "b.000001\t4\t\n"},
-	} {
-		dir, files := t.TempDir(), map[string]string{
-			"mysql/global_priv.frm": "", "mariadb_backup_info": "server_version = 11.8.2-MariaDB",
-			"mariadb_backup_binlog_info": "b.000001\t4\t0-1-7\n",
-		}
-		maps.Copy(files, more)
-		if err := os.Mkdir(filepath.Join(dir, "mysql"), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		for name, text := range files {
-			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		h, err := readHanded(dir)
-		got := h.version + " [" + strings.Join(h.files, " ") + "] " + h.position.Line()
-		if err != nil {
-			got = err.Error()
-		}
-		if !strings.Contains(got, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
-func TestInnoDBLogs(t *testing.T) {
-	const undo = "undo_001 undo_002"
-	for files, want := range map[string]string{
-		"undo_001":                           "lacks the undo",
-		undo:                                 "lacks its redo",
-		undo + " #innodb_redo/#ib_redo8_tmp": "lacks its redo",
-		undo + " #innodb_redo/#ib_redo7":     "",
-		undo + " ib_logfile0":                "",
-	} {
-		dir := t.TempDir()
-		writeFiles(t, dir, strings.Fields(files)...)
-		wantError(t, checkInnoDBLogs(dir, true), want)
-		if want == "lacks its redo" { // a shutdown or xtrabackup has applied it
-			wantError(t, checkInnoDBLogs(dir, false), "")
-		}
-	}
-}
-
 // TestServersDirectory: a stopped server has no locks, so only its option files show that it is no copy.
 func TestServersDirectory(t *testing.T) {
 	live, c := t.TempDir(), &creation{}
-	c.server.Program.Path = filepath.Join(t.TempDir(), "mysqld")
-	wantError(t, os.WriteFile(c.server.Program.Path, []byte(standIn), 0o755), "")
-	wantError(t, os.WriteFile(c.server.Program.Path+".options", []byte("--datadir="+live+"/\n"), 0o600), "")
+	c.copy.Server.Program.Path = filepath.Join(t.TempDir(), "mysqld")
+	wantError(t, os.WriteFile(c.copy.Server.Program.Path, []byte(standIn), 0o755), "")
+	wantError(t, os.WriteFile(c.copy.Server.Program.Path+".options", []byte("--datadir="+live+"/\n"), 0o600), "")
 	for dir, want := range map[string]string{live: "this machine's server", t.TempDir(): "is no data directory"} {
 		c.FromDir = dir
 		wantError(t, c.takeDirectory(t.Context()), want)
 	}
-}
-
-func setOf(t *testing.T, text string) gtid.Set {
-	set, err := gtid.ParseAnySet(text)
-	wantError(t, err, "")
-	return set
 }
 
 // TestJudgeGTIDs: the command waits only for transactions that the archive can still get.
@@ -148,19 +83,6 @@ func TestMariaTLS(t *testing.T) {
 	got, err := c.mariaTLS(d)
 	if err != nil || strings.Join(got, " ") != "--ssl --ssl-ca="+c.work.Path+"/ca.pem --ssl-verify-server-cert" {
 		t.Errorf("got %q, %v", got, err)
-	}
-}
-
-func TestWithImports(t *testing.T) {
-	const own, dump = "3e11fa47-71ca-11e1-9e33-c80aa9429562:1", "11111111-1111-1111-1111-111111111111:1-3"
-	all := make([]backups.Backup, 4)
-	for i, has := range []string{own, own, own + "," + dump, own + "," + dump} {
-		all[i].GTIDs = setOf(t, has)
-	}
-	for i, want := range []int{0, 1, 0, 1} {
-		if got := withImports(all[:i], all[i], stream.Imports{{GTIDs: setOf(t, dump)}}); len(got) != want {
-			t.Errorf("backup %d: got %d earlier ones, want %d", i, len(got), want)
-		}
 	}
 }
 

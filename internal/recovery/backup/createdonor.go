@@ -15,6 +15,8 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/backup/datacopy"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/history"
@@ -104,7 +106,8 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 	}
 	rivals := slices.Concat(fit, elsewhere)
 	if len(fit) > 0 {
-		if err := c.awaitArchive(ctx, func(a *Archive) error { return a.markDiffering(ctx, rivals...) }); err != nil {
+		err := c.copy.AwaitArchive(ctx, func(a *archived.Archive) error { return markDiffering(ctx, a, rivals...) })
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -113,7 +116,8 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		slices.SortStableFunc(left, byRank)
 		d := left[0]
 		left = left[1:]
-		if err := c.awaitArchive(ctx, func(a *Archive) error { return c.compareDonor(ctx, a, d) }); err != nil {
+		err := c.copy.AwaitArchive(ctx, func(a *archived.Archive) error { return c.compareDonor(ctx, a, d) })
+		if err != nil {
 			refusals = append(refusals, refusedDonor{d.Name, fmt.Errorf("%s: %w", d.Name, err)})
 			continue
 		}
@@ -123,8 +127,8 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 				continue
 			}
 		}
-		if c.manifest.Doubt == "" {
-			c.manifest.Doubt, c.manifest.Recorded = cmp.Or(d.lacks, d.differs), d.lacks == "" && d.differs != ""
+		if m := &c.copy.Manifest; m.Doubt == "" {
+			m.Doubt, m.Recorded = cmp.Or(d.lacks, d.differs), d.lacks == "" && d.differs != ""
 		}
 		for _, err := range refusals.Unwrap() {
 			if !errors.Is(err, errElsewhere) {
@@ -140,7 +144,7 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 			c.Warn(d.Name + " does not replicate, or is far behind, so the backup has old data")
 		}
 		zone, warning := commonZone(all)
-		c.manifest.TimeZone = zone
+		c.copy.Manifest.TimeZone = zone
 		if warning != "" {
 			c.Warn(warning)
 		}
@@ -169,7 +173,8 @@ func (c *creation) look(ctx context.Context, conn mysqlctl.Conn, d *donor) (err 
 		return err
 	}
 	d.files, d.plugins, d.tls = st.Storage, st.Libraries, status["ssl_cipher"] != ""
-	if err := judgeDonor(*st, c.server.Program, health.Backup{Plain: !c.to.Encrypted(), NoTLS: !d.tls}); err != nil {
+	backup := health.Backup{Plain: !c.to.Encrypted(), NoTLS: !d.tls}
+	if err := judgeDonor(*st, c.copy.Server.Program, backup); err != nil {
 		return err
 	}
 	if d.started, err = conn.StartTime(ctx); err != nil {
@@ -180,20 +185,6 @@ func (c *creation) look(ctx context.Context, conn mysqlctl.Conn, d *donor) (err 
 	return err
 }
 
-// judgeEngines refuses a copy whose tables of other engines than InnoDB do not match its GTIDs.
-func (c *creation) judgeEngines(st instance.State) error {
-	if len(st.Uncloned) > 0 && c.unlogged {
-		return fmt.Errorf("the directory is of a running server, and only its binlog has the GTIDs of these tables, "+
-			"which are not InnoDB tables: %s. Make a new copy with the binlog files and their index in it",
-			firstNames(st.Uncloned))
-	}
-	if len(st.Uncloned) > 0 && c.innoDB {
-		return c.doubt("the snapshot lacks the files of these tables, which do not use InnoDB: " +
-			firstNames(st.Uncloned))
-	}
-	return nil
-}
-
 // clockError is how much the clocks of this machine and of the cluster may differ.
 const clockError = 30 * time.Second
 
@@ -201,20 +192,20 @@ const clockError = 30 * time.Second
 // the archive has everything.
 func (d *donor) judgeGTIDs(now stream.Status, complete time.Time) error {
 	st := d.state
-	errant := unarchived(now, st)
+	errant := archived.Unarchived(now, st)
 	own := history.Wrote(st.UUID, errant) || slices.ContainsFunc(errant.SIDs(), st.Owns)
 	replica := st.Channel != nil && !st.Channel.Foreign() && st.ServerID != now.Source.ServerID
 	if own && replica || !errant.IsEmpty() && complete.After(d.seen.Add(clockError)) {
-		return refusal{"it has errant transactions", fmt.Errorf("it has errant transactions: %s. See "+
-			"docs/errant-transactions.md, or copy another server", errant.Brief(shownGTIDs))}
+		return datacopy.Refuse("it has errant transactions", fmt.Errorf("it has errant transactions: %s. See "+
+			"docs/errant-transactions.md, or copy another server", errant.Brief(archived.ShownGTIDs)))
 	}
 	return nil
 }
 
-// trusts returns an error for a donor whose data the cluster distrusts. The archive has no record of an unfinished
-// rewind: see errUnattached.
-func (a *Archive) trusts(ctx context.Context, st instance.State, now stream.Status) error {
-	state, err := a.state(ctx)
+// checkTrusted returns an error for a donor whose data the cluster distrusts. The archive has no record of an
+// unfinished rewind: see errUnattached.
+func checkTrusted(ctx context.Context, a *archived.Archive, st instance.State, now stream.Status) error {
+	state, err := a.State(ctx)
 	if err != nil && !errors.Is(err, archive.ErrNoState) {
 		return err
 	}
@@ -230,33 +221,18 @@ func (a *Archive) trusts(ctx context.Context, st instance.State, now stream.Stat
 	return nil
 }
 
-// checkWhole returns an error for the copy of a partial replica. It can have become one during the copy.
-func (a *Archive) checkWhole(ctx context.Context, uuid string) error {
-	if uuid == "" {
-		return nil
-	}
-	state, err := a.state(ctx)
-	if err != nil && !errors.Is(err, archive.ErrNoState) {
-		return err
-	}
-	if mark := roster.Read(meta.Settings{Values: state.Settings}).Partial(uuid); mark.ID != "" {
-		return fmt.Errorf("%s: %s. Copy another server", uuid, mark.Reason().Finding(uuid).Text)
-	}
-	return nil
-}
-
-// compareDonor returns nil if a copy of the donor would have a place in the archive. It then sets c.History
-// if the donor shows that.
-func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error {
+// compareDonor returns nil if a copy of the donor would have a place in the archive. It then sets the history
+// of the copy if the donor shows that.
+func (c *creation) compareDonor(ctx context.Context, a *archived.Archive, d *donor) error {
 	st, now := d.state, a.Catalogue().Status()
-	if err := a.trusts(ctx, st, now); err != nil {
+	if err := checkTrusted(ctx, a, st, now); err != nil {
 		return err
 	}
-	c.manifest.Doubt, c.manifest.Recorded = "", false // of another donor, or of an older view
+	c.copy.Manifest.Doubt, c.copy.Manifest.Recorded = "", false // of another donor, or of an older view
 	if err := c.judgeRelaxed(ctx, a, d, now); err != nil {
 		return err
 	}
-	if err := d.judgeGTIDs(now, a.restorer.Ending.Complete); err != nil {
+	if err := d.judgeGTIDs(now, a.Restorer.Ending.Complete); err != nil {
 		return err
 	}
 	if err := a.Covers(st); err != nil { // the position of a MariaDB does not show all of them
@@ -269,13 +245,13 @@ func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error
 	if st.ReadOnly && st.Channel == nil && !followed {
 		return errUnattached
 	}
-	n := c.History
+	n := c.copy.History
 	if n == 0 && (followed || st.Replicating && !st.Channel.Foreign()) {
 		n = now.Histories.Current()
 	}
 	set := st.Executed
 	if st.MariaDB() {
-		set = positionSet(st.Progress())
+		set = datacopy.PositionSet(st.Progress())
 	}
 	// A running MariaDB does not show all its domains at the same moment.
 	if !st.MariaDB() || len(set.SIDs()) == 1 {
@@ -283,7 +259,7 @@ func (c *creation) compareDonor(ctx context.Context, a *Archive, d *donor) error
 			return err
 		}
 	}
-	c.History, d.followed = n, now.Source
+	c.copy.History, d.followed = n, now.Source
 	return c.noteRole(ctx, a, d, now.Source)
 }
 
@@ -294,4 +270,22 @@ func judgePosition(now stream.Status, st instance.State) error {
 	}
 	at := health.Mark{UUID: now.Source.UUID, Executed: now.Executed.Subtract(now.Imports.GTIDs())}
 	return health.OfPosition(st, at).Refusal()
+}
+
+// commonZone returns the zone of the servers that have shown theirs. It returns "" and a warning if they differ,
+// because each of them can be the source.
+func commonZone(servers []*donor) (zone, warning string) {
+	first := ""
+	for _, d := range servers {
+		switch {
+		case d.zone == "" || d.zone == zone:
+		case zone == "":
+			first, zone = d.Name, d.zone
+		default:
+			return "", fmt.Sprintf("%s and %s have different time zones (%s and %s in January and July). So a replica "+
+				"can store other times than its source, and a restore may demand TZ. Give all machines the same zone",
+				first, d.Name, zone, d.zone)
+		}
+	}
+	return zone, ""
 }

@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
@@ -18,7 +19,9 @@ func TestDistrustedDonor(t *testing.T) {
 	settings := map[string]json.RawMessage{formats.UnsyncedKey: []byte(`[{"id":"a","uuid":"server-id-2"}]`)}
 	settings[formats.PartialKey] = []byte(`[{"id":"b","uuid":"server-id-4","user":"cdc"}]`)
 	settings[formats.HiddenKey] = []byte(`[{"uuid":"server-id-9","gtid":"0-9-74"}]`)
-	a := &Archive{state: func(context.Context) (archive.State, error) { return archive.State{Settings: settings}, nil }}
+	a := &archived.Archive{
+		State: func(context.Context) (archive.State, error) { return archive.State{Settings: settings}, nil },
+	}
 	rewound := history.Rewound{History: 1, GTIDs: setOf(t, "0-3-5-5"), Proof: setOf(t, "0-1-6-6")}
 	now := stream.Status{Executed: setOf(t, "0-3-9,0-1-73")}
 	now.Rewinds, now.Source.ServerID = history.Rewinds(now.Rewinds.With(rewound)), 1
@@ -29,7 +32,8 @@ func TestDistrustedDonor(t *testing.T) {
 		{"server-id-4", "0-3-9,0-1-73", "the table grants of cdc"},
 		{"server-id-9", "0-3-9,0-1-73", "such as 0-9-74"},
 	} {
-		wantError(t, a.trusts(t.Context(), instance.State{UUID: tc.uuid, Executed: setOf(t, tc.has)}, now), tc.want)
+		st := instance.State{UUID: tc.uuid, Executed: setOf(t, tc.has)}
+		wantError(t, checkTrusted(t.Context(), a, st, now), tc.want)
 	}
 }
 
@@ -50,5 +54,16 @@ func TestDifferingDonor(t *testing.T) {
 		if last := d.rank() > staleServer; last != (tc.want != "") || !strings.HasSuffix(d.differs, tc.want) {
 			t.Errorf("%+v: rank %d, %q", tc, d.rank(), d.differs)
 		}
+	}
+}
+
+// TestCommonZone: the zone of a replica does not stand for a source with another one.
+func TestCommonZone(t *testing.T) {
+	replica, down, source := &donor{zone: "+00:00/+00:00"}, &donor{}, &donor{zone: "+01:00/+02:00"}
+	if zone, warning := commonZone([]*donor{down, replica, down, replica}); zone != replica.zone || warning != "" {
+		t.Errorf("got %q and %q", zone, warning)
+	}
+	if zone, warning := commonZone([]*donor{replica, down, source}); zone != "" || warning == "" {
+		t.Errorf("got %q and %q", zone, warning)
 	}
 }

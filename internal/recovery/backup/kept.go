@@ -16,6 +16,7 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/base/tempdir"
+	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/archive/backups"
 )
@@ -29,8 +30,8 @@ const (
 	keptFor = 7 * 24 * time.Hour
 )
 
-// kept describes a finished copy.
-type kept struct {
+// keptCopy describes a finished copy.
+type keptCopy struct {
 	Archive  string           `json:"archive"`
 	DataDir  string           `json:"data_dir"`
 	Files    string           `json:"files"` // see fingerprint
@@ -58,10 +59,10 @@ func fingerprint(dir string) (string, error) {
 }
 
 // keep turns the work directory into a kept one, which only this user can enter.
-func (c *creation) keep() (k kept, err error) {
+func (c *creation) keep() (k keptCopy, err error) {
 	old := c.work.Path
 	path := filepath.Join(filepath.Dir(old), keptPrefix+strings.TrimPrefix(filepath.Base(old), scratch.DirPrefix))
-	k = kept{Archive: c.to.Archive(), DataDir: c.server.DataDir, Manifest: c.manifest, Details: c.details}
+	k = keptCopy{Archive: c.to.Archive(), DataDir: c.copy.Server.DataDir, Manifest: c.copy.Manifest, Details: c.details}
 	k.Manifest.Began = c.to.Began
 	if err := cmp.Or(os.Chown(old, os.Geteuid(), -1), os.Chmod(old, 0o700), os.Rename(old, path)); err != nil {
 		return k, err
@@ -74,7 +75,7 @@ func (c *creation) keep() (k kept, err error) {
 		return k, err
 	}
 	text, err := json.Marshal(k)
-	if err = cmp.Or(err, syncTree(k.DataDir)); err != nil {
+	if err = cmp.Or(err, scratch.SyncTree(k.DataDir)); err != nil {
 		return k, err
 	}
 	f, err := os.OpenFile(filepath.Join(path, keptFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_SYNC, 0o600)
@@ -86,14 +87,14 @@ func (c *creation) keep() (k kept, err error) {
 }
 
 // upload stores a kept copy. The copy stays after a failure, a time limit or a shutdown, if it leaves the Room.
-func (c *creation) upload(ctx context.Context, k kept) (backups.Manifest, error) {
+func (c *creation) upload(ctx context.Context, k keptCopy) (backups.Manifest, error) {
 	m, err := c.to.Put(ctx, k.DataDir, k.Manifest, k.Details, func(done, all uint64) {
 		c.Progress("storing", "", done, all)
 	})
 	if err != nil {
 		err = uploadError{err}
 	}
-	if err == nil || c.Room.low(c.work.Path) || c.Unwanted != nil && c.Unwanted() {
+	if err == nil || c.Room.Low(c.work.Path) || c.Unwanted != nil && c.Unwanted() {
 		return m, err
 	}
 	if vanishes(c.work.Path) {
@@ -122,7 +123,7 @@ func vanishes(dir string) bool {
 
 // readKept returns the description of a kept directory. Other users can write into its parent, so it must be
 // this user's own.
-func readKept(dir string) (k kept, err error) {
+func readKept(dir string) (k keptCopy, err error) {
 	info, err := os.Lstat(dir)
 	if err != nil {
 		return k, err
@@ -156,7 +157,7 @@ func (c *creation) removeKept() {
 }
 
 // takeKept makes the newest kept directory for an archive the work directory.
-func (c *creation) takeKept() (newest kept, err error) {
+func (c *creation) takeKept() (newest keptCopy, err error) {
 	parent, err := filepath.Abs(c.WorkDir)
 	if err != nil {
 		return newest, err
@@ -177,9 +178,9 @@ func (c *creation) takeKept() (newest kept, err error) {
 }
 
 // takeRecent is takeKept for a copy that is intact, and within ResumeWithin.
-func (c *creation) takeRecent(ctx context.Context) (_ kept, found bool) {
+func (c *creation) takeRecent(ctx context.Context) (_ keptCopy, found bool) {
 	if c.ResumeWithin <= 0 {
-		return kept{}, false
+		return keptCopy{}, false
 	}
 	k, err := c.takeKept()
 	if err == nil && time.Since(k.Manifest.Began) <= c.ResumeWithin {
@@ -187,15 +188,15 @@ func (c *creation) takeRecent(ctx context.Context) (_ kept, found bool) {
 		if err = c.checkKept(ctx, k); err == nil {
 			return k, true
 		}
-		c.Warn(fmt.Sprintf("a new copy is needed: %v", Explain(err)))
+		c.Warn(fmt.Sprintf("a new copy is needed: %v", archived.Explain(err)))
 	}
 	c.work.Leave()
-	return kept{}, false
+	return keptCopy{}, false
 }
 
 // Resume stores the copy of a Create whose upload has failed. Of the copy's settings, it uses only WorkDir.
 func Resume(ctx context.Context, to *backups.Upload, cfg CreateConfig) (backups.Manifest, error) {
-	c := &creation{CreateConfig: cfg, to: to}
+	c := newCreation(to, cfg)
 	defer c.close()
 	k, err := c.takeKept()
 	if err != nil {
@@ -203,13 +204,14 @@ func Resume(ctx context.Context, to *backups.Upload, cfg CreateConfig) (backups.
 	}
 	if err := c.checkKept(ctx, k); err != nil {
 		c.work.Leave()
-		return backups.Manifest{}, fmt.Errorf("the copy in %s: %w. A new backup removes it", k.DataDir, Explain(err))
+		return backups.Manifest{}, fmt.Errorf("the copy in %s: %w. A new backup removes it", k.DataDir,
+			archived.Explain(err))
 	}
 	return c.upload(ctx, k)
 }
 
 // checkKept refuses a copy that has changed, or that no longer fits the binlog.
-func (c *creation) checkKept(ctx context.Context, k kept) error {
+func (c *creation) checkKept(ctx context.Context, k keptCopy) error {
 	files, err := fingerprint(k.DataDir)
 	if err != nil {
 		return err
@@ -220,9 +222,9 @@ func (c *creation) checkKept(ctx context.Context, k kept) error {
 	if scratch.Keyring(k.DataDir) != "" && !c.to.Encrypted() {
 		return errPlainKeys
 	}
-	err = c.awaitArchive(ctx, func(a *Archive) error {
+	err = c.copy.AwaitArchive(ctx, func(a *archived.Archive) error {
 		_, err := a.Fit(ctx, k.Manifest.GTIDs, k.Manifest.History)
 		return err
 	})
-	return errors.Join(err, c.closeArchive())
+	return errors.Join(err, c.copy.CloseArchive())
 }

@@ -31,13 +31,13 @@ func uploading(t *testing.T, work string) *creation {
 }
 
 // failUpload makes a copy whose manifest the archive refuses. want is a part of the warning.
-func failUpload(ctx context.Context, t *testing.T, c *creation, want string) kept {
+func failUpload(ctx context.Context, t *testing.T, c *creation, want string) keptCopy {
 	var err error
 	c.work, err = tempdir.New(c.WorkDir, scratch.DirPrefix)
 	wantError(t, err, "")
 	defer c.close()
-	c.server.DataDir = filepath.Join(c.work.Path, "data")
-	writeFiles(t, c.server.DataDir, "ibdata1")
+	c.copy.Server.DataDir = filepath.Join(c.work.Path, "data")
+	writeFiles(t, c.copy.Server.DataDir, "ibdata1")
 	k, err := c.keep()
 	wantError(t, err, "")
 	var warning error
@@ -81,7 +81,7 @@ func TestKeptCopy(t *testing.T) {
 	resume(c, "its files have changed")
 	noRecent := func() {
 		t.Helper()
-		next := &creation{CreateConfig: c.CreateConfig, to: c.to}
+		next := newCreation(c.to, c.CreateConfig)
 		defer next.close()
 		next.ResumeWithin, next.Progress = time.Hour, func(string, string, uint64, uint64) {}
 		if k, found := next.takeRecent(ctx); found {

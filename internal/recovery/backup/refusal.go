@@ -8,6 +8,8 @@ import (
 
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/backup/datacopy"
 	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/recovery/restore"
 )
@@ -15,21 +17,13 @@ import (
 // The record of a failed backup is not encrypted, so it cannot quote an error, which may name a table. This file
 // gives each refusal a reason in fixed words.
 
-// refusal is an error with such a reason.
-type refusal struct {
-	reason string
-	error
-}
-
-func (r refusal) Unwrap() error { return r.error }
-
 // reasonOf returns why a server was refused, or "" if the error does not say that.
 func reasonOf(err error) string {
-	var own refusal
+	var own datacopy.Refusal
 	var found *health.Refused
 	switch {
 	case errors.As(err, &own):
-		return own.reason
+		return own.Reason
 	case errors.As(err, &found):
 		return "it has the finding " + found.Findings[0].ID
 	case errors.Is(err, wire.ErrUntrusted):
@@ -44,10 +38,10 @@ func reasonOf(err error) string {
 		return "it is a MariaDB on another machine"
 	case errors.Is(err, errUnattached):
 		return "it is neither the source nor a replica with data"
-	case errors.Is(err, errNoTransactions):
+	case errors.Is(err, datacopy.ErrNoTransactions):
 		return "it has no GTIDs"
-	case errors.Is(err, errUnexamined):
-		return errUnexamined.Error()
+	case errors.Is(err, archived.ErrUnexamined):
+		return archived.ErrUnexamined.Error()
 	case errors.As(err, new(*restore.Refusal)):
 		return "its GTIDs do not fit the binlog in the archive"
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/health"
-	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/archive/backups"
 )
@@ -26,23 +26,9 @@ func TestRefusalRecord(t *testing.T) {
 			got = f
 			return nil
 		}}
-		c.Record(t.Context(), Explain(errors.Join(err)))
+		c.Record(t.Context(), archived.Explain(errors.Join(err)))
 		if got.Server+": "+got.Cause != want {
 			t.Errorf("got %+v, want %s", got, want)
 		}
-	}
-}
-
-// TestJudgeGaps: only the row changes of another server may be replayed on a copy.
-func TestJudgeGaps(t *testing.T) {
-	const writer, other = "3e11fa47-71ca-11e1-9e33-c80aa9429562", "4e11fa47-71ca-11e1-9e33-c80aa9429562"
-	gaps, err := gtid.ParseSet(writer + ":7")
-	wantError(t, err, "")
-	statement, err := gtid.ParseGTID(writer + ":7")
-	wantError(t, err, "")
-	wantError(t, judgeGaps(writer, gaps, gtid.GTID{}), "committed itself")
-	for _, uuid := range []string{other, ""} {
-		wantError(t, judgeGaps(uuid, gaps, gtid.GTID{}), "")
-		wantError(t, judgeGaps(uuid, gaps, statement), "has a statement")
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/stream"
 )
@@ -17,7 +18,7 @@ func TestRelaxedDonor(t *testing.T) {
 	for _, tc := range []struct {
 		record, source, want string
 		waited               time.Duration
-		doubt, snapshot      bool
+		doubt                bool
 	}{
 		{record: `"started":7`},
 		{record: `"started":6`, want: "does not show yet"},
@@ -25,20 +26,19 @@ func TestRelaxedDonor(t *testing.T) {
 		{record: `"started":6`, waited: examineTime, source: "a", doubt: true},
 		{record: `"crash":{"id":"x"}`, want: "accept crashed_relaxed"},
 		{record: `"crash":{"id":"x"}`, source: "a", want: "make a sound server the source"},
-		{record: `"crash":{"id":"x"}`, snapshot: true, doubt: true},
-		{record: `"started":7,"own":true`, snapshot: true},
+		{record: `"started":7,"own":true`},
 	} {
 		state := archive.State{Settings: map[string]json.RawMessage{
 			formats.RelaxedKey: []byte(`[{"uuid":"a",` + tc.record + `}]`),
 		}}
-		a := &Archive{state: func(context.Context) (archive.State, error) { return state, nil }}
+		a := &archived.Archive{State: func(context.Context) (archive.State, error) { return state, nil }}
 		var c creation
 		var now stream.Status
-		c.Wait, c.snapshot, now.Source.UUID = time.Hour, tc.snapshot, tc.source
+		c.Wait, now.Source.UUID = time.Hour, tc.source
 		d := &donor{state: instance.State{UUID: "a"}, started: 7, seen: time.Now().Add(-tc.waited)}
 		wantError(t, c.judgeRelaxed(t.Context(), a, d, now), tc.want)
-		if tc.doubt != (c.manifest.Doubt != "") {
-			t.Errorf("%+v: the doubt is %q", tc, c.manifest.Doubt)
+		if tc.doubt != (c.copy.Manifest.Doubt != "") {
+			t.Errorf("%+v: the doubt is %q", tc, c.copy.Manifest.Doubt)
 		}
 	}
 }

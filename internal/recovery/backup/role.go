@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
@@ -15,8 +16,8 @@ import (
 
 // noteRole records what a donor is to the cluster. The backup of a foreign server gets a doubt, because a server that
 // was restored from this archive has fitting GTIDs, whatever was done to its rows since.
-func (c *creation) noteRole(ctx context.Context, a *Archive, d *donor, followed stream.Source) error {
-	state, err := a.state(ctx)
+func (c *creation) noteRole(ctx context.Context, a *archived.Archive, d *donor, followed stream.Source) error {
+	state, err := a.State(ctx)
 	if err != nil && !errors.Is(err, archive.ErrNoState) {
 		return err
 	}
@@ -26,11 +27,11 @@ func (c *creation) noteRole(ctx context.Context, a *Archive, d *donor, followed 
 		role = d.role(followed, managed)
 	}
 	if role == backups.RoleForeign {
-		c.manifest.Doubt = d.Name + " is not the source, is not managed, and has no replication channel. So it " +
+		c.copy.Manifest.Doubt = d.Name + " is not the source, is not managed, and has no replication channel. So it " +
 			"may be a staging server, whose backups belong into another archive"
 	}
 	if state.Format >= formats.Drifts {
-		c.manifest.Server.Role = role
+		c.copy.Manifest.Server.Role = role
 	}
 	return nil
 }

@@ -24,14 +24,14 @@ func (m *MadeElsewhere) Error() string {
 func (c *creation) awaitDonor(ctx context.Context) (*donor, error) {
 	d, err := c.chooseInTurn(ctx)
 	if err == nil && d.role(d.followed, nil) != backups.RoleSource {
-		err = c.refuse(c.manifest.Doubt)
+		err = c.refuse(c.copy.Manifest.Doubt)
 	}
 	return d, err
 }
 
 // chooseInTurn is chooseDonor, once it is the turn of this machine.
 func (c *creation) chooseInTurn(ctx context.Context) (*donor, error) {
-	history := c.History
+	history := c.copy.History
 	d, err := c.chooseDonor(ctx)
 	if err != nil || c.OnceWithin <= 0 || len(c.failed) > 0 { // after a failed copy, it is still our turn
 		return d, err
@@ -45,14 +45,14 @@ func (c *creation) chooseInTurn(ctx context.Context) (*donor, error) {
 		turn.Yield = headStart
 	}
 	turn.Machine, _ = os.Hostname() // machines with the same name each make a backup
-	switch made, err := c.to.AwaitTurn(ctx, turn); {
+	switch other, err := c.to.AwaitTurn(ctx, turn); {
 	case err != nil:
 		return nil, err
-	case made != nil:
-		return nil, &MadeElsewhere{*made}
+	case other != nil:
+		return nil, &MadeElsewhere{*other}
 	case !waited:
 		return d, nil
 	}
-	c.History, c.to.Began = history, time.Now().UTC()
+	c.copy.History, c.to.Began = history, time.Now().UTC()
 	return c.chooseDonor(ctx) // the servers may have changed
 }

@@ -2,46 +2,20 @@ package backup
 
 import (
 	"maps"
-	"slices"
-	"strings"
 	"testing"
 
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/mysql/sysvar"
 )
 
-func TestSavedOptions(t *testing.T) {
-	variables := map[string]string{
-		"time_zone": "+01:00", "tmp_table_size": "1024", "datadir": "/old", "sync_binlog": "0", sysvar.Handshake: "OFF",
-		"init_connect": "DO 'hidden'", "ldap_bind_pwd": withheld, // older releases have kept init_connect
-	}
-	original := sysvar.Original{Variables: variables, Changed: slices.Collect(maps.Keys(variables))}
-	text := savedOptions(original, []string{"auth_pam.so"})
-	options, remarks, _ := strings.Cut(text, "\n# left out")
-	if _, got, _ := strings.Cut(options, "[mysqld]\n"); got != `loose_character_set_client_handshake = "OFF"
-loose_default_time_zone = "+01:00"
-loose_tmp_table_size = "1024"
-loose_plugin_load_add = "auth_pam.so"` {
-		t.Error(got)
-	}
-	for _, name := range []string{"datadir", "sync_binlog", "init_connect", "ldap_bind_pwd"} {
-		if !strings.Contains(remarks, name) || strings.Contains(text, "hidden") {
-			t.Errorf("%s: %s", name, text)
-		}
-	}
-}
-
-// Without the option, the accounts with that plugin could not log in after a disaster recovery.
-func TestSavedSwitches(t *testing.T) {
+// TestSwitchedOn: a backup records the built-in plugins that only an option turns on.
+func TestSwitchedOn(t *testing.T) {
 	active := instance.Libraries{"mysql_native_password": "", "federated": "", "innodb": ""}
-	for version, want := range map[string]string{
-		"8.4.2":  "loose_federated = \"ON\"\nloose_mysql_native_password = \"ON\"\n",
-		"8.0.40": "loose_federated = \"ON\"\n",
+	for version, want := range map[string]map[string]string{
+		"8.4.2":  {"federated": "ON", "mysql_native_password": "ON"},
+		"8.0.40": {"federated": "ON"},
 	} {
-		saved := switchedOn(version, active)
-		text := savedOptions(sysvar.Original{Variables: saved, Changed: slices.Collect(maps.Keys(saved))}, nil)
-		if _, got, _ := strings.Cut(text, "[mysqld]\n"); got != want {
-			t.Errorf("%s: %s", version, got)
+		if got := switchedOn(version, active); !maps.Equal(got, want) {
+			t.Errorf("%s: %v", version, got)
 		}
 	}
 	if saved := switchedOn("8.4.2", instance.Libraries{"innodb": ""}); len(saved) > 0 {

@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/test/kit/mysqltest"
@@ -85,7 +85,7 @@ func TestAgedArchive(t *testing.T) {
 		strings.Repeat("; FLUSH BINARY LOGS; INSERT INTO d.later VALUES ()", later))
 	s.awaitWhole(direct)
 	measure("backup create", create)
-	var tested backup.Tested
+	var tested restorer.Tested
 	before := proxy.Requests()
 	s.run(0, &tested, "backup", "test", "--from-backup", made[0])
 	got := proxy.Requests() - before - oldBackups // it reports the unproven times between all backups

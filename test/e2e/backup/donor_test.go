@@ -12,7 +12,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
 	"kingbus/internal/health"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/test/kit/mysqltest"
@@ -178,7 +178,7 @@ func (s *site) corruptRows(db *mysqltest.Instance) {
 // catchUp checks that a passed test claims nothing about the skipped backup, and that its advice finds the wrong row.
 func (s *site) catchUp(first, skipped string, last backups.Manifest) {
 	advice := rig.ReadAdvice(s.T, s.run(0, nil, "backup", "test"))
-	plan := func() backup.Plan {
+	plan := func() restorer.Plan {
 		return s.restore(skipped, "--backup", skipped, "--to", "latest", "--dry-run").Plan
 	}
 	if p := plan().Proof; p.Backup != backups.NotTested || !p.Binlog || !p.BinlogUntil.Equal(last.Committed) {
@@ -192,8 +192,8 @@ func (s *site) catchUp(first, skipped string, last backups.Manifest) {
 		return st.Archive.Backups != nil && st.Archive.Backups.Test != nil && st.Archive.Backups.UntestedBackups == 1
 	})
 	var got struct {
-		backup.Tested
-		CaughtUp []backup.Tested `json:"caught_up"`
+		restorer.Tested
+		CaughtUp []restorer.Tested `json:"caught_up"`
 	}
 	out := advice.Follow(func(args ...string) (string, error) { return s.run(4, &got, args...), nil }, nil)
 	rig.Wants(s.T, out, "`d`.`quiet`: different rows", "the skipped backup "+skipped+" has failed")
@@ -213,7 +213,7 @@ func (s *site) catchUpAtOnce(dir, first string) {
 	for _, path := range results {
 		s.must(os.Remove(path))
 	}
-	var got backup.Tested
+	var got restorer.Tested
 	s.run(4, &got, "backup", "test", "--catch-up")
 	if !got.Passed() || got.Restored != first {
 		s.Errorf("only the skipped backup is wrong, but got %+v", got)

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -111,9 +111,9 @@ func (s *site) refused(flags ...string) string {
 }
 
 func (s *site) findsDifferences() {
-	var got backup.Tested
+	var got restorer.Tested
 	rig.Wants(s.T, s.run(4, &got, "backup", "test"), "`d`.`quiet`")
-	want := []backup.Difference{
+	want := []restorer.Difference{
 		{Table: "`d`.`quiet`", How: "different rows"}, {Table: "`d`.`unlogged`", How: "missing after the restore"},
 	}
 	if !slices.Equal(got.Differences, want) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
@@ -103,7 +103,7 @@ func (s *site) live() {
 }
 
 // startRestored starts a server on the target, and checks that nothing is left of the restore.
-func (s *site) startRestored(name string, o backup.Outcome, args ...string) *mysqltest.Instance {
+func (s *site) startRestored(name string, o restorer.Outcome, args ...string) *mysqltest.Instance {
 	s.Helper()
 	db := s.start(name, o.Dir, args...)
 	if left := s.query(db, "SELECT user FROM mysql.user WHERE user LIKE '%scratch%'; SHOW REPLICA STATUS; "+

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/notify"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -45,7 +45,7 @@ func TestNights(t *testing.T) {
 			if marks, _ := filepath.Glob(dir + "/backups/*/tried-*"); len(marks) != 1 {
 				t.Errorf("the test has left the marks %v", marks)
 			}
-			var got backup.Tested
+			var got restorer.Tested
 			s.run(0, &got, "backup", "test", "--from-backup", twin)
 			if len(got.Unproven) != 1 || got.Proven == (backups.Range{}) || !got.Unproven[0].To.Equal(got.Proven.From) {
 				t.Errorf("got %+v", got)
@@ -116,7 +116,7 @@ func (s *site) laterNights(before string, long bool) {
 		s.signalAt(s.command("backup", "test"), "fetching", syscall.SIGTERM, 1)
 	}
 	night()
-	var got backup.Tested
+	var got restorer.Tested
 	s.run(0, &got, "backup", "test")
 	if got.Restored != last || len(got.Unproven) != 2 || !got.Unproven[1].To.Equal(got.Proven.From) {
 		s.Errorf("got %+v, want a restore of %s", got, last)

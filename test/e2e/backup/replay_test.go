@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/doubtmark"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 )
@@ -79,7 +79,7 @@ func TestReplay(t *testing.T) {
 }
 
 // keepsStopped restores with doubts that only the replay shows. To accept one of them must not start the server.
-func (s *site) keepsStopped(accepted string) (o backup.Outcome) {
+func (s *site) keepsStopped(accepted string) (o restorer.Outcome) {
 	tools := mysqltest.OpenDir(s)
 	const systemctl = "#!/bin/sh\ncase $1 in cat) ;; start) echo \"$*\" >$0.log ;; *) exit 3 ;; esac\n"
 	s.must(os.WriteFile(tools+"/systemctl", []byte(systemctl), 0o755))

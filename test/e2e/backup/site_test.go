@@ -19,7 +19,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -223,7 +223,7 @@ func (s *site) create(db *mysqltest.Instance, args ...string) string {
 // test tests the newest backup. The test must pass after it has restored the given backup.
 func (s *site) test(restored string) {
 	s.Helper()
-	var got backup.Tested
+	var got restorer.Tested
 	s.run(0, &got, "backup", "test")
 	if got.Restored != restored || got.Tables < 4 || got.Equal != got.Tables {
 		s.Fatalf("got %+v, want a restore of %s", got, restored)
@@ -237,7 +237,7 @@ func (s *site) test(restored string) {
 func (s *site) target() string { return filepath.Join(s.work, "data") }
 
 // refusedFor runs a restore into the target that must be refused for some doubts, and must leave nothing there.
-func (s *site) refusedFor(codes string, args ...string) (o backup.Outcome) {
+func (s *site) refusedFor(codes string, args ...string) (o restorer.Outcome) {
 	s.Helper()
 	rig.Wants(s.T, s.run(1, &o, append([]string{"restore", "into", s.target()}, args...)...), "--despite "+codes+"\n")
 	if left, _ := filepath.Glob(s.target() + "/ibdata1"); len(left) > 0 && !slices.Contains(args, "--dry-run") {
@@ -247,7 +247,7 @@ func (s *site) refusedFor(codes string, args ...string) (o backup.Outcome) {
 }
 
 // restore restores into the target. It must choose the given backup.
-func (s *site) restore(chosen string, args ...string) (o backup.Outcome) {
+func (s *site) restore(chosen string, args ...string) (o restorer.Outcome) {
 	s.Helper()
 	s.run(0, &o, append([]string{"restore", "into", s.target()}, args...)...)
 	if o.Plan.Backup != chosen {

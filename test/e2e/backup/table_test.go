@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/storage/scan"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -40,7 +40,7 @@ func TestTable(t *testing.T) {
 		"only the rows of shop.orders and of the ancestors", "replayed only the rows of shop.orders", "rows: 2")
 	s.query(s.source, "INSERT INTO d.parent VALUES (1)")
 	s.awaitArchive()
-	var failed struct{ Plan backup.Plan }
+	var failed struct{ Plan restorer.Plan }
 	text := s.run(0, &failed, slices.Concat(flags, strings.Fields("table d.parent --as old --to latest --yes"))...)
 	rig.Wants(t, text, "falling back to the full replay, because the replay of single tables has failed", "rows: 1")
 	if way := failed.Plan.Replay; !way.Full || !strings.Contains(way.Reason, "read only") || way.Seconds == 0 {

@@ -14,7 +14,7 @@ import (
 
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/portable"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
@@ -53,7 +53,7 @@ func TestMariaTraits(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("with a low limit of open files: %v\n%s", err, out)
 	}
-	var restored backup.Outcome
+	var restored restorer.Outcome
 	s.run(0, &restored, "restore", "--into", s.target(), "--to", "latest", "--replica")
 	rig.Wants(t, strings.Join(restored.Warnings, "\n"), scratch.MariaKeyring, "auth_ed25519.so")
 	s.offers(restored, mysqltest.MariaDB118, `client_handshake = "OFF"`, `default_time_zone = "+08:00"`,
@@ -78,7 +78,7 @@ func TestMariaTraits(t *testing.T) {
 	second := s.create(replica)
 	s.must(slow.Close())
 	replica.Kill()
-	var tested backup.Tested
+	var tested restorer.Tested
 	rig.Wants(t, s.run(0, &tested, "backup", "test", "--ignore-table", "d.cache"), "not compared  `d`.`cache`")
 	if tested.Restored != first || tested.LeftOut != 1 {
 		t.Errorf("got %+v", tested)
@@ -109,7 +109,7 @@ func TestMariaTraits(t *testing.T) {
 }
 
 // offers checks the settings that a restore has left beside the data.
-func (s *site) offers(o backup.Outcome, flavour mysqltest.Flavour, lines ...string) {
+func (s *site) offers(o restorer.Outcome, flavour mysqltest.Flavour, lines ...string) {
 	options, err := os.ReadFile(o.Options)
 	s.must(err)
 	list, err := os.ReadFile(filepath.Join(o.Dir, "kingbus-variables.txt"))

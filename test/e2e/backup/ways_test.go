@@ -20,7 +20,8 @@ import (
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/node"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/restore/standalone"
@@ -271,9 +272,9 @@ func (w *ways) same(what string, got, want map[string]string, names []string) {
 	}
 }
 
-func (w *ways) open() *backup.Archive {
+func (w *ways) open() *archived.Archive {
 	settings := config.Archive{URL: w.archive[1], IdentityFile: w.archive[3]}
-	a, err := backup.OpenArchive(w.Context(), standalone.Config{
+	a, err := archived.OpenArchive(w.Context(), standalone.Config{
 		Archive: func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
 			a, _, err := node.OpenArchive(ctx, settings, wrap)
 			return a, err
@@ -287,7 +288,7 @@ func (w *ways) open() *backup.Archive {
 // compareWays restores. long adds the full replay of the obstacles for all tables.
 func (w *ways) compareWays(long bool) {
 	from, fellBack := w.open(), ""
-	r := backup.Request{
+	r := restorer.Request{
 		Moment: w.moment, Dir: w.work, Mysqld: w.mysqld, Only: []lexer.TableName{requested("rv")},
 		Progress: func(string, string, uint64, uint64) {}, FallsBack: func(why string) { fellBack = why },
 	}
@@ -299,8 +300,8 @@ func (w *ways) compareWays(long bool) {
 			r.Only = append(r.Only, requested(c.name))
 		}
 	}
-	restored := func() (way *backup.Way, tables map[string]string, review string) {
-		old, err := from.Start(w.Context(), r)
+	restored := func() (way *restorer.Way, tables map[string]string, review string) {
+		old, err := restorer.Start(w.Context(), from, r)
 		w.must(err)
 		defer func() { w.must(old.Close()) }()
 		tables = w.dump(old.On, true)
@@ -343,7 +344,7 @@ func (w *ways) compareWays(long bool) {
 	r.Only = r.Only[1:2]
 	w.plansFull(from, r, "statement format")
 	if long {
-		old, err := from.Start(w.Context(), r)
+		old, err := restorer.Start(w.Context(), from, r)
 		w.must(err)
 		w.same("the full replay to the end", w.dump(old.On, false), w.last, slices.Sorted(maps.Keys(w.last)))
 		w.must(old.Close())
@@ -355,9 +356,9 @@ func (w *ways) compareWays(long bool) {
 	}
 }
 
-func (w *ways) plansFull(from *backup.Archive, r backup.Request, why string) {
+func (w *ways) plansFull(from *archived.Archive, r restorer.Request, why string) {
 	w.Helper()
-	p, err := from.Plan(w.Context(), r)
+	p, err := restorer.Preview(w.Context(), from, r)
 	w.must(err)
 	if !p.Replay.Full || !strings.Contains(p.Replay.Reason, why) {
 		w.Errorf("got %+v, want the full replay because of %q", p.Replay, why)
@@ -365,7 +366,7 @@ func (w *ways) plansFull(from *backup.Archive, r backup.Request, why string) {
 }
 
 // review copies rv.t into the source, and drops it again. It returns all that the operator is told.
-func (w *ways) review(old *backup.Restored) string {
+func (w *ways) review(old *restorer.Restored) string {
 	request, err := table.ParseRequest("rv.t", "")
 	w.must(err)
 	request.Selection = old.Selection
@@ -383,7 +384,7 @@ func (w *ways) review(old *backup.Restored) string {
 }
 
 // decide judges the binlog of each case alone, and checks that the cases have logged what they are for.
-func (w *ways) decide(from *backup.Archive) {
+func (w *ways) decide(from *archived.Archive) {
 	in := w.readFrom(from, w.cases[0].name)
 	defer in.Close()
 	surveys, seen := map[string]*restore.Survey{"": {}}, map[string]bool{}
@@ -432,7 +433,7 @@ func (w *ways) decide(from *backup.Archive) {
 }
 
 // readFrom returns a reader at the first transaction of a case.
-func (w *ways) readFrom(from *backup.Archive, name string) *scan.Reader {
+func (w *ways) readFrom(from *archived.Archive, name string) *scan.Reader {
 	set := w.logged[name]
 	first := set.Last(set.SIDs()[0])
 	for set.Contains(gtid.GTID{SID: first.SID, GNO: first.GNO - 1}) {
@@ -447,7 +448,7 @@ func (w *ways) readFrom(from *backup.Archive, name string) *scan.Reader {
 
 // conflict applies a DELETE and an INSERT again, while only one of them can work. The server must not hide the error
 // of the other one, wherever that is in the BINLOG statement.
-func (w *ways) conflict(from *backup.Archive, old *backup.Restored) {
+func (w *ways) conflict(from *archived.Archive, old *restorer.Restored) {
 	for _, prepare := range []string{
 		"DELETE FROM twice.t WHERE id = 0", "INSERT INTO twice.t VALUES (0, 0, ''), (1, 1, 'row 1')",
 	} {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -47,7 +47,7 @@ func (s *site) createBackup() {
 
 // testBackup replays the binlog between the last two backups, which has a failover.
 func (s *site) testBackup() {
-	var got backup.Tested
+	var got restorer.Tested
 	s.must(json.Unmarshal(s.onBackupMachine("backup", "test", "--work-dir", s.work), &got))
 	if got.Alone != "" || got.Replayed == 0 || got.Tables < len(tables) || got.Equal != got.Tables {
 		s.T.Fatalf("the test has not compared two backups: %+v", got)

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
@@ -174,7 +174,7 @@ func (s *site) bytesRead(db *mysqltest.Instance) int {
 }
 
 // inPlace restores into a clone. The result must be exact.
-func (s *site) inPlace(clone string, args ...string) (o backup.Outcome) {
+func (s *site) inPlace(clone string, args ...string) (o restorer.Outcome) {
 	s.Helper()
 	args = append([]string{"restore", "into", clone, "--in-place", "--json", "--strict"}, args...)
 	code, stdout, text := s.try(args...)

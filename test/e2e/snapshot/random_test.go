@@ -18,7 +18,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/restore"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
@@ -273,7 +273,7 @@ func (s *site) restore(x trial, dir string, at time.Time) (restored, result stri
 	if !strings.Contains(said+text, "the snapshot must be atomic") {
 		s.Error("the command has not printed its condition")
 	}
-	var o backup.Outcome
+	var o restorer.Outcome
 	s.must(json.Unmarshal([]byte(out), &o))
 	if !slices.ContainsFunc(o.Doubts, func(d restore.Doubt) bool { return d.Kind == "backup" }) {
 		return dir, exact

@@ -64,14 +64,14 @@ Keep a copy outside of the nodes. Without the key, nobody can read the archive.`
 	return cmd
 }
 
-// archived is an archive that a command reads, through a node or directly.
-type archived struct {
+// archiveReader reads an archive for a command, through a node or directly.
+type archiveReader struct {
 	node   *cli.Client // nil: directly
 	direct *archive.Archive
 }
 
 // archiving returns a command that reads the archive.
-func archiving(p cli.Process, cmd *cobra.Command, run func(ctx context.Context, a archived, args []string) error,
+func archiving(p cli.Process, cmd *cobra.Command, run func(ctx context.Context, a archiveReader, args []string) error,
 ) *cobra.Command {
 	var own config.Archive
 	cmd.Flags().StringVar(&own.URL, "archive", "",
@@ -80,7 +80,7 @@ func archiving(p cli.Process, cmd *cobra.Command, run func(ctx context.Context, 
 		"with --archive: file with the private key for an encrypted archive")
 	ask := cli.AskFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var a archived
+		var a archiveReader
 		var err error
 		if own == (config.Archive{}) {
 			if a.node, err = ask(); err != nil {
@@ -128,7 +128,7 @@ func CheckArchive(ctx context.Context, a *archive.Archive) error {
 	return nil
 }
 
-func (a archived) list(ctx context.Context) (inspect.Listing, error) {
+func (a archiveReader) list(ctx context.Context) (inspect.Listing, error) {
 	if a.direct != nil {
 		return inspect.List(ctx, a.direct, nil)
 	}
@@ -144,7 +144,7 @@ The exit code is 1 if the manifest of a file is corrupted. The list then has all
 		Example: "  kingbus archive list\n  kingbus archive list --json",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
-	return archiving(p, cmd, func(ctx context.Context, a archived, _ []string) error {
+	return archiving(p, cmd, func(ctx context.Context, a archiveReader, _ []string) error {
 		l, err := a.list(ctx)
 		if err != nil {
 			return err
@@ -232,7 +232,7 @@ decompressed. mysqlbinlog reads it.`,
 	file := cmd.Flags().String("out", "",
 		"file to write, which must not exist; \"-\" is the standard output (default: FILE in the current directory)")
 	out := cli.JSONFlag(cmd, p)
-	return archiving(p, cmd, func(ctx context.Context, a archived, args []string) error {
+	return archiving(p, cmd, func(ctx context.Context, a archiveReader, args []string) error {
 		name := input.FileName(args[0])
 		return out.Save(cmp.Or(*file, name), func(w io.Writer) error {
 			if a.direct != nil {
@@ -260,7 +260,7 @@ something stays unchecked, because a node is down, or the store has failed to se
 	asJSON := cmd.Flags().Bool("json", false, "print the outcome as JSON")
 	cli.StrictFlag(cmd, "")
 	cmd.Flags().Lookup("strict").Usage = "no effect: whatever stays unchecked gives the exit code 8"
-	return archiving(p, cmd, func(ctx context.Context, a archived, _ []string) error {
+	return archiving(p, cmd, func(ctx context.Context, a archiveReader, _ []string) error {
 		shown := cli.NewProgress(p.Stderr, "")
 		defer shown.End()
 		progress := func(done, total uint64) { shown.Show("verifying", done, total) }

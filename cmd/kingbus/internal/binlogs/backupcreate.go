@@ -24,6 +24,7 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/node"
 	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore/standalone"
 	"kingbus/internal/settings/config"
@@ -310,8 +311,8 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 	}
 	quiet := r.p // the archive is read several times
 	quiet.Stderr = io.Discard
-	r.cfg.Open = func(ctx context.Context) (*backup.Archive, error) {
-		return readArchive(ctx, quiet, settings, standalone.Config{TempDir: r.tempDir}, backup.OpenArchive)
+	r.cfg.Open = func(ctx context.Context) (*archived.Archive, error) {
+		return readArchive(ctx, quiet, settings, standalone.Config{TempDir: r.tempDir}, archived.OpenArchive)
 	}
 	if r.resume {
 		return backup.Resume(ctx, upload, r.cfg)

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore/standalone"
 	"kingbus/internal/settings/config"
@@ -17,8 +16,8 @@ import (
 
 // roomOf returns the space to leave, by the command's own settings and those of this machine's node. The user of a
 // timer may not read the latter.
-func roomOf(cmd *cobra.Command, p cli.Process) *backup.Room {
-	room := &backup.Room{}
+func roomOf(cmd *cobra.Command, p cli.Process) *scratch.Room {
+	room := &scratch.Room{}
 	file, _ := cmd.Flags().GetString("config") // each command with settings has it
 	for _, in := range []config.Input{{File: p.Settings}, {File: file, Environ: p.Environ}} {
 		if cfg, err := cli.LoadSettings(cmd, p, in, true); err == nil && cfg.DiskReserve > room.Reserve {
@@ -31,7 +30,7 @@ func roomOf(cmd *cobra.Command, p cli.Process) *backup.Room {
 // guardRoom is Room.Guard for the temporary directories, and for further ones. It also returns the directory
 // for standalone.Config.TempDir.
 func guardRoom(
-	ctx context.Context, room *backup.Room, workDir string, more ...string,
+	ctx context.Context, room *scratch.Room, workDir string, more ...string,
 ) (_ context.Context, tempDir string, release func()) {
 	workDir = cmp.Or(workDir, scratch.DefaultParent)
 	_ = scratch.Sweep(workDir) // what a killed run has left must not end this one. The next sweep reports the error
@@ -42,9 +41,9 @@ func guardRoom(
 	return ctx, tempDir, release
 }
 
-// noRoom returns the *backup.NoRoom that has ended ctx, or nil.
+// noRoom returns the *scratch.NoRoom that has ended ctx, or nil.
 func noRoom(ctx context.Context) error {
-	if cause := context.Cause(ctx); errors.As(cause, new(*backup.NoRoom)) {
+	if cause := context.Cause(ctx); errors.As(cause, new(*scratch.NoRoom)) {
 		return cause
 	}
 	return nil

@@ -15,7 +15,8 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/node"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/restore/standalone"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive/inspect"
@@ -70,7 +71,7 @@ func backupTestCommand(p cli.Process) *cobra.Command {
 	cli.StrictFlag(cmd, "the test has warnings, or replays no binlog")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		ignore := strings.Join(*ignored, ",")
-		if _, err := backup.ParseIgnored(ignore); err != nil {
+		if _, err := restorer.ParseIgnored(ignore); err != nil {
 			return cli.UsageError("--ignore-table: %w", err)
 		}
 		if *catchUp && *id+*since != "" {
@@ -82,7 +83,7 @@ func backupTestCommand(p cli.Process) *cobra.Command {
 		}
 		ctx, stop := untilSignal(cmd.Context())
 		defer stop()
-		r := backup.Request{
+		r := restorer.Request{
 			Backup: *id, Since: *since, Dir: server.workDir, Mysqld: server.mysqld, RunAs: server.runAs,
 			Room: roomOf(cmd, p),
 		}
@@ -106,8 +107,8 @@ func backupTestCommand(p cli.Process) *cobra.Command {
 
 // TestedBackups is what `kingbus backup test --json` prints.
 type TestedBackups struct {
-	backup.Tested
-	CaughtUp []backup.Tested `json:"caught_up,omitempty"`
+	restorer.Tested
+	CaughtUp []restorer.Tested `json:"caught_up,omitempty"`
 }
 
 // backupTests is one run of `kingbus backup test`.
@@ -126,7 +127,7 @@ type backupTests struct {
 }
 
 // catchUp tests the skipped backups, oldest first, so that each test can begin where the previous one has ended.
-func (b *backupTests) catchUp(ctx context.Context, r backup.Request) (done []backup.Tested) {
+func (b *backupTests) catchUp(ctx context.Context, r restorer.Request) (done []restorer.Tested) {
 	var l inspect.BackupList
 	a, _, err := node.OpenArchive(ctx, b.settings, nil)
 	if err == nil {
@@ -151,11 +152,11 @@ func (b *backupTests) catchUp(ctx context.Context, r backup.Request) (done []bac
 }
 
 // test runs, records and prints one test. It returns an error if there is no result.
-func (b *backupTests) test(ctx context.Context, r backup.Request) (t backup.Tested, _ error) {
+func (b *backupTests) test(ctx context.Context, r restorer.Request) (t restorer.Tested, _ error) {
 	p := b.p
 	guarded, tempDir, release := guardRoom(ctx, r.Room, r.Dir)
 	defer release()
-	from, err := readArchive(guarded, p, b.settings, standalone.Config{TempDir: tempDir}, backup.OpenArchive)
+	from, err := readArchive(guarded, p, b.settings, standalone.Config{TempDir: tempDir}, archived.OpenArchive)
 	if err != nil {
 		return t, fmt.Errorf("could not test: %w", cmp.Or(cli.WithCode(cli.ExitFailed, noRoom(guarded)), err))
 	}
@@ -163,10 +164,10 @@ func (b *backupTests) test(ctx context.Context, r backup.Request) (t backup.Test
 	show, end := backupProgress(p)
 	r.Progress = show
 	since := r.Since
-	t, err = from.Test(guarded, r, b.ignore)
+	t, err = restorer.Test(guarded, from, r, b.ignore)
 	// The fault may be in the backup that has just failed. A test from before it shows whether this one is sound.
 	if r.Since = b.failedFrom[t.Restored]; err == nil && !t.Passed() && r.Since != "" {
-		again, err := from.Test(guarded, r, b.ignore)
+		again, err := restorer.Test(guarded, from, r, b.ignore)
 		if err == nil {
 			t = again
 		}
@@ -174,13 +175,13 @@ func (b *backupTests) test(ctx context.Context, r backup.Request) (t backup.Test
 	}
 	end()
 	if err != nil {
-		return t, fmt.Errorf("could not test: %w", cmp.Or(noRoom(guarded), backup.Explain(err)))
+		return t, fmt.Errorf("could not test: %w", cmp.Or(noRoom(guarded), archived.Explain(err)))
 	}
 	p.DoubtIf(len(t.Warnings) > 0, cli.HasWarnings)
 	p.DoubtIf(t.Alone != "" && !r.CatchUp, "the backup was tested without the binlog")
 	b.unchecked = errors.Join(b.unchecked, uncheckedBy(t, since))
 	if t.Passed() && !r.CatchUp {
-		doubts, err := from.DoubtsOf(ctx, t.Backup)
+		doubts, err := restorer.DoubtsOf(ctx, from, t.Backup)
 		b.doubts, b.trouble = backupReasons(doubts...), errors.Join(b.trouble, err)
 	}
 	if !t.Passed() && t.Alone == "" {
@@ -194,15 +195,15 @@ func (b *backupTests) test(ctx context.Context, r backup.Request) (t backup.Test
 				cli.Printable(cmp.Or(t.Cause, t.Failure))))
 	}
 	b.failed = errors.Join(b.failed, verdict)
-	b.trouble = errors.Join(b.trouble, from.Record(ctx, t), printTested(b.out, t))
+	b.trouble = errors.Join(b.trouble, restorer.RecordTest(ctx, from, t), printTested(b.out, t))
 	return t, nil
 }
 
 // uncheckedBy returns the error for what a test has left out, although it was asked to check it. since is the value of
 // --from-backup.
-func uncheckedBy(t backup.Tested, since string) error {
+func uncheckedBy(t restorer.Tested, since string) error {
 	switch {
-	case slices.ContainsFunc(t.NotCompared, func(d backup.Difference) bool { return d.How != backup.Ignored }):
+	case slices.ContainsFunc(t.NotCompared, func(d restorer.Difference) bool { return d.How != restorer.Ignored }):
 		return cli.WithCode(cli.ExitUnknown, fmt.Errorf(`the test of %s is incomplete: see the lines with "not `+
 			`compared". Make a new backup, or leave these tables out with --ignore-table`, t.Backup))
 	case since != "" && t.Alone != "":
@@ -212,7 +213,7 @@ func uncheckedBy(t backup.Tested, since string) error {
 	return nil
 }
 
-func printTested(out io.Writer, t backup.Tested) error {
+func printTested(out io.Writer, t restorer.Tested) error {
 	w := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 	fmt.Fprintf(w, "backup\t%s\n", t.Backup)
 	if t.Alone != "" {
@@ -250,7 +251,7 @@ func printTested(out io.Writer, t backup.Tested) error {
 }
 
 // testVerdict returns the error for a test that has failed.
-func testVerdict(t backup.Tested) error {
+func testVerdict(t restorer.Tested) error {
 	switch {
 	case t.Passed():
 		return nil

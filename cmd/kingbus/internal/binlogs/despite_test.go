@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
 )
@@ -28,12 +28,12 @@ func TestUncheckedBackup(t *testing.T) {
 		how, alone, since string
 		incomplete        bool
 	}{
-		{backup.Ignored, "", "", false},
+		{restorer.Ignored, "", "", false},
 		{"it has no stable checksum", "", "", true},
-		{backup.Ignored, "the binlog has a gap", "", false},
-		{backup.Ignored, "the binlog has a gap", "an-earlier-backup", true},
+		{restorer.Ignored, "the binlog has a gap", "", false},
+		{restorer.Ignored, "the binlog has a gap", "an-earlier-backup", true},
 	} {
-		tested := backup.Tested{NotCompared: []backup.Difference{{Table: "`d`.`t`", How: c.how}}}
+		tested := restorer.Tested{NotCompared: []restorer.Difference{{Table: "`d`.`t`", How: c.how}}}
 		tested.Alone = c.alone
 		if err := uncheckedBy(tested, c.since); (err != nil) != c.incomplete ||
 			c.incomplete && cli.ExitCode(err) != cli.ExitUnknown {

@@ -17,7 +17,8 @@ import (
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/settings/config"
@@ -29,10 +30,10 @@ type backupRestore struct {
 	archive *archiveRestore
 	despite *cli.Despite
 	scratch scratchFlags
-	into    backup.Into
+	into    restorer.Into
 	id      string
 	// clone counts only with inPlace. variables are its options.
-	clone     backup.Clone
+	clone     restorer.Clone
 	inPlace   bool
 	variables []string
 	// alone means that the backup is restored without the binlog.
@@ -154,13 +155,13 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 		return err
 	}
 	refused := false
-	request.Refuse = func(p backup.Plan) error {
+	request.Refuse = func(p restorer.Plan) error {
 		err := b.refuse(p, p.Doubts)
 		refused = err != nil
 		return err
 	}
 	b.into.Accepts = func(doubts restore.Doubts) bool { return len(b.despite.Open(reasonsOf(doubts)...)) == 0 }
-	o, err := from.RestoreInto(ctx, request, b.into)
+	o, err := restorer.RestoreInto(ctx, from, request, b.into)
 	b.endProgress()
 	if b.inPlace && b.into.DryRun && err == nil {
 		fmt.Fprintln(b.out.Steps(), onlyAStart)
@@ -174,20 +175,20 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 	if o.Done || refused || err == nil {
 		err = errors.Join(err, b.out.Data(o))
 	}
-	if err = backup.OrAlone(err); err == nil {
+	if err = restorer.OrAlone(err); err == nil {
 		err = b.unfinished(o)
 	}
 	return cli.WithCode(cli.ExitFailed, errors.Join(err, from.Close()))
 }
 
 // refuse returns the refusal for some doubts of a plan, or nil.
-func (b *backupRestore) refuse(p backup.Plan, doubts restore.Doubts) error {
+func (b *backupRestore) refuse(p restorer.Plan, doubts restore.Doubts) error {
 	pinAge(b.despite, b.moment, p.Plan)
 	return b.despite.Refuse(reasonsOf(doubts)...)
 }
 
 // unfinished returns the error for the doubts that have shown during a restore, or nil.
-func (b *backupRestore) unfinished(o backup.Outcome) error {
+func (b *backupRestore) unfinished(o restorer.Outcome) error {
 	next := ""
 	if o.Start != "" {
 		next = "So " + b.into.Unit + " was not started. To accept that, run:\n  " + o.Start
@@ -210,7 +211,7 @@ func (b *backupRestore) archiveSettings(cmd *cobra.Command) (config.Archive, err
 }
 
 // open opens the archive that the flags, the environment or the settings file name.
-func (b *backupRestore) open(ctx context.Context, cmd *cobra.Command) (*backup.Archive, error) {
+func (b *backupRestore) open(ctx context.Context, cmd *cobra.Command) (*archived.Archive, error) {
 	p := b.out.Process
 	settings, err := b.archiveSettings(cmd)
 	if err != nil {
@@ -221,15 +222,15 @@ func (b *backupRestore) open(ctx context.Context, cmd *cobra.Command) (*backup.A
 		return nil, err
 	}
 	if b.alone {
-		return readArchive(ctx, p, settings, cfg, backup.OpenBackups)
+		return readArchive(ctx, p, settings, cfg, archived.OpenBackups)
 	}
-	from, err := readArchive(ctx, p, settings, cfg, backup.OpenArchive)
-	return from, backup.OrAlone(err)
+	from, err := readArchive(ctx, p, settings, cfg, archived.OpenArchive)
+	return from, restorer.OrAlone(err)
 }
 
 // request returns the request for the flags. It prints the plan and the progress.
-func (b *backupRestore) request() (r backup.Request, err error) {
-	r = backup.Request{Backup: b.id, Dir: b.scratch.workDir, Mysqld: b.scratch.mysqld, RunAs: b.scratch.runAs}
+func (b *backupRestore) request() (r restorer.Request, err error) {
+	r = restorer.Request{Backup: b.id, Dir: b.scratch.workDir, Mysqld: b.scratch.mysqld, RunAs: b.scratch.runAs}
 	r.Progress, b.endProgress = backupProgress(b.out.Process)
 	if b.inPlace {
 		r.Clone = &b.clone
@@ -239,7 +240,7 @@ func (b *backupRestore) request() (r backup.Request, err error) {
 		}
 	}
 	moment := b.momentText()
-	r.Planned = func(p backup.Plan) {
+	r.Planned = func(p restorer.Plan) {
 		b.endProgress()
 		w := tabwriter.NewWriter(b.out.Steps(), 0, 8, 2, ' ', 0)
 		if b.inPlace {
@@ -262,7 +263,7 @@ func (b *backupRestore) request() (r backup.Request, err error) {
 		}
 		if !b.inPlace {
 			fmt.Fprintf(w, "tests\t%s\n", p.ProofText())
-			fmt.Fprintf(w, "time and disk\t%s\n", backup.CostText(p.LastTest))
+			fmt.Fprintf(w, "time and disk\t%s\n", restorer.CostText(p.LastTest))
 		}
 		_ = w.Flush() // a lost terminal must not end the restore
 	}
@@ -273,13 +274,13 @@ func (b *backupRestore) request() (r backup.Request, err error) {
 	return r, cli.WithCode(cli.ExitUsage, err)
 }
 
-// fallsBack implements backup.Request.FallsBack.
+// fallsBack implements restorer.Request.FallsBack.
 func (b *backupRestore) fallsBack(why string) {
 	b.endProgress()
 	fmt.Fprintln(b.out.Steps(), "falling back to the full replay, because", cli.Printable(why))
 }
 
-func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
+func (b *backupRestore) printOutcome(out io.Writer, o restorer.Outcome) {
 	state := "A server can start on it as the user " + o.Owner
 	if o.Started {
 		state = b.into.Unit + " is running"
@@ -324,7 +325,7 @@ func (b *backupRestore) printOutcome(out io.Writer, o backup.Outcome) {
 
 // backupProgress returns a function that shows the steps of a backup or a restore. end removes the bar
 // before other output. Both are safe for concurrent use.
-func backupProgress(p cli.Process) (show backup.Progress, end func()) {
+func backupProgress(p cli.Process) (show scratch.Progress, end func()) {
 	var mu sync.Mutex
 	shown, last := cli.NewProgress(p.Stderr, ""), ""
 	stalled, limit := cli.WatchSteps(p), newUnitLimit(p)

@@ -21,7 +21,9 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/backup/restorer"
+	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/search"
@@ -49,11 +51,11 @@ type tableRestore struct {
 
 // RestoredTables is what `kingbus restore table --json` prints.
 type RestoredTables struct {
-	Server string      `json:"server"`
-	Done   bool        `json:"done"` // false after --dry-run, with Resume, and if something is missing
-	Drop   *table.Drop `json:"drop,omitempty"`
-	Plan   backup.Plan `json:"plan"`
-	Result *table.Plan `json:"result,omitempty"`
+	Server string        `json:"server"`
+	Done   bool          `json:"done"` // false after --dry-run, with Resume, and if something is missing
+	Drop   *table.Drop   `json:"drop,omitempty"`
+	Plan   restorer.Plan `json:"plan"`
+	Result *table.Plan   `json:"result,omitempty"`
 	// Script is the file with the objects that the operator has to create.
 	Script string `json:"script,omitempty"`
 	// Resume is the file for --resume, if doubts have left the copies under their temporary names.
@@ -96,7 +98,7 @@ func (t *tableRestore) run(cmd *cobra.Command, server, passwordFile string) (err
 	}
 	from, err := t.findMoment(ctx, cmd)
 	if err == nil {
-		err = backup.OrAlone(t.restore(ctx, from))
+		err = restorer.OrAlone(t.restore(ctx, from))
 	}
 	if from != nil {
 		err = errors.Join(err, from.Close())
@@ -195,7 +197,7 @@ const archiveWait = time.Minute
 
 // findMoment checks the source, and opens the archive. If no flag names a moment, it takes that of the DROP.
 // Close the archive unless it is nil.
-func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*backup.Archive, error) {
+func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*archived.Archive, error) {
 	var st instance.State
 	err := t.onSource(ctx, func(c mysqlctl.Conn) (err error) {
 		if t.wanted, err = t.wanted.Check(ctx, c); err == nil {
@@ -206,9 +208,9 @@ func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*bac
 	if err != nil {
 		return nil, err
 	}
-	open := func(ctx context.Context) (*backup.Archive, error) { return t.open(ctx, cmd) }
+	open := func(ctx context.Context) (*archived.Archive, error) { return t.open(ctx, cmd) }
 	named := t.momentText() != ""
-	from, err := backup.AwaitServer(ctx, open, archiveWait, st, func(lacks error) bool {
+	from, err := archived.AwaitServer(ctx, open, archiveWait, st, func(lacks error) bool {
 		if !named { // a named moment may be archived already
 			fmt.Fprintf(t.out.Process.Stderr, "%s: %v; waiting while the archive catches up\n", t.source.Name, lacks)
 		}
@@ -238,10 +240,10 @@ func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*bac
 	return from, err
 }
 
-func searchIn(a *backup.Archive) table.Search { return (&search.Searcher{Binlog: a.Catalogue()}).Run }
+func searchIn(a *archived.Archive) table.Search { return (&search.Searcher{Binlog: a.Catalogue()}).Run }
 
 // restore runs a scratch server with the data of the moment, and copies from it.
-func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error {
+func (t *tableRestore) restore(ctx context.Context, from *archived.Archive) error {
 	request, err := t.request()
 	if err != nil {
 		return err
@@ -249,12 +251,12 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 	defer t.endProgress()
 	request.Only, request.FullReplay = t.wanted.Tables(), t.full
 	request.FallsBack = t.fallsBack
-	request.Refuse = func(p backup.Plan) error {
+	request.Refuse = func(p restorer.Plan) error {
 		t.result.Plan, t.result.Doubts = p, t.concerning(p.Doubts)
 		return t.refused(t.refuse(p, t.result.Doubts))
 	}
 	if t.into.DryRun {
-		if t.result.Plan, err = from.Plan(ctx, request); err != nil {
+		if t.result.Plan, err = restorer.Preview(ctx, from, request); err != nil {
 			return err
 		}
 		if err := request.Refuse(t.result.Plan); err != nil {
@@ -270,7 +272,7 @@ func (t *tableRestore) restore(ctx context.Context, from *backup.Archive) error 
 	if t.managed == nil {
 		t.managed = from.Managed
 	}
-	old, err := from.Start(ctx, request)
+	old, err := restorer.Start(ctx, from, request)
 	if err != nil {
 		return err
 	}
@@ -328,7 +330,7 @@ func (t *tableRestore) judge(ctx context.Context, plan *table.Plan) error {
 }
 
 // wayText describes how a plan replays the binlog.
-func wayText(w *backup.Way) string {
+func wayText(w *restorer.Way) string {
 	if w.Full {
 		return "full, because " + cli.Printable(w.Reason)
 	}
@@ -346,7 +348,7 @@ func someTables(names []string) string {
 }
 
 // findLater looks for tables that were replaced since the moment. Without the binlog, that stays unknown.
-func (t *tableRestore) findLater(ctx context.Context, from *backup.Archive, plan backup.Plan) {
+func (t *tableRestore) findLater(ctx context.Context, from *archived.Archive, plan restorer.Plan) {
 	var err error
 	if !t.alone {
 		t.later, err = t.wanted.FindLater(ctx, searchIn(from), plan.Plan)
@@ -358,7 +360,7 @@ func (t *tableRestore) findLater(ctx context.Context, from *backup.Archive, plan
 }
 
 // copy shows the tables, and copies them if the operator agrees.
-func (t *tableRestore) copy(ctx context.Context, old mysqlctl.Conn, show backup.Progress) error {
+func (t *tableRestore) copy(ctx context.Context, old mysqlctl.Conn, show scratch.Progress) error {
 	show("counting the rows", "", 0, 0)
 	err := t.onSource(ctx, func(c mysqlctl.Conn) (err error) {
 		t.result.Result, err = t.wanted.Plan(ctx, old, c, t.later)

@@ -16,7 +16,7 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/recovery/undo"
 	"kingbus/internal/recovery/undo/cascade"
 )
@@ -104,7 +104,7 @@ func (u *cascadeUndo) withBackup(req undo.Request, shown *cli.Progress) cascade.
 		u.backups.endProgress()
 		fmt.Fprintln(o.p.Stderr, cli.Printable(text))
 	}
-	with.Open = func(ctx context.Context) (*backup.Archive, error) {
+	with.Open = func(ctx context.Context) (*archived.Archive, error) {
 		shown.End()
 		return u.backups.open(ctx, o.cmd)
 	}

@@ -11,6 +11,8 @@
 // The server must replay whatever the original has accepted. So it has the original's Inherited variables and local
 // plugins, no password policy, and the keys in its data directory: see Keyring.
 //
+// Room keeps a copy from filling a disk that servers or nodes need.
+//
 // The server never runs as root, and ends with this process, also after kill -9.
 package scratch
 

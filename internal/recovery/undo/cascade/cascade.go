@@ -24,7 +24,8 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/backup/table"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/undo"
@@ -37,12 +38,12 @@ type finder struct {
 	// found counts the row changes that Rows has returned.
 	found uint64
 
-	from    *backup.Archive
-	request backup.Request
+	from    *archived.Archive
+	request restorer.Request
 	reach   undo.Reach
 	note    func(text string)
 
-	server   *backup.Restored // nil before the first cause
+	server   *restorer.Restored // nil before the first cause
 	conns    []mysqlctl.Conn
 	keys     keys
 	follower *follower
@@ -50,7 +51,7 @@ type finder struct {
 }
 
 // newFinder returns a finder for the tables of a survey. It sets the moment and the tables of the request. Call close.
-func newFinder(from *backup.Archive, r backup.Request, reach undo.Reach, note func(string)) *finder {
+func newFinder(from *archived.Archive, r restorer.Request, reach undo.Reach, note func(string)) *finder {
 	r.Moment, r.Binlog = restore.Moment{Target: stream.Target{Position: reach.First}}, true
 	if !reach.Unknown {
 		r.Only = reach.Tables
@@ -90,7 +91,7 @@ func (f *finder) Rows(ctx context.Context, cause undo.Cause, each func(*scan.Eve
 	if f.server != nil {
 		err = f.server.Explain(err)
 	}
-	return refuse(otherWays, "the rows of the cascades cannot be taken from a backup: %v", backup.Explain(err))
+	return refuse(otherWays, "the rows of the cascades cannot be taken from a backup: %v", archived.Explain(err))
 }
 
 func (f *finder) rows(ctx context.Context, cause undo.Cause, each func(*scan.Event) error) error {
@@ -133,14 +134,14 @@ func (f *finder) start(ctx context.Context, at binlog.Position) (err error) {
 	}
 	quiet := f.request
 	quiet.Planned = nil
-	plan, err := f.from.Plan(ctx, quiet)
+	plan, err := restorer.Preview(ctx, f.from, quiet)
 	if err != nil {
 		return err
 	}
 	if err := doubt(plan.Doubts, f.reach.Tables); err != nil { // before the backup is fetched
 		return err
 	}
-	if f.server, err = f.from.Start(ctx, f.request); err != nil {
+	if f.server, err = restorer.Start(ctx, f.from, f.request); err != nil {
 		return err
 	}
 	f.request.Progress("reading the foreign keys of the backup", "", 0, 0)

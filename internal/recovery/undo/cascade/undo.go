@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/recovery/backup"
+	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/undo"
 	"kingbus/internal/recovery/undo/local"
@@ -24,13 +25,13 @@ type Undo struct {
 	// Source says who knows the source: its Server or its Node. Undo adds the archive.
 	Source local.Config
 	// Open opens the archive as it is now.
-	Open func(context.Context) (*backup.Archive, error)
+	Open func(context.Context) (*archived.Archive, error)
 	// Patience is how long the archive may stay behind without progress.
 	Patience time.Duration
 	// Note tells the operator why the work takes longer.
 	Note func(text string)
 	// Scratch is the request for the scratch server, without a moment and tables.
-	Scratch backup.Request
+	Scratch restorer.Request
 }
 
 // Found says what a backup has added to a script.
@@ -47,7 +48,7 @@ func (u Undo) Run(ctx context.Context, req undo.Request, emit func(undo.Line) er
 	u.Source.Known = local.Definitions{} // both runs get the same ones, so that the archive can catch up with them
 	var reach undo.Reach
 	var plan undo.Plan
-	err = u.inArchive(ctx, func(_ *backup.Archive, undoer *undo.Undoer) (err error) {
+	err = u.inArchive(ctx, func(_ *archived.Archive, undoer *undo.Undoer) (err error) {
 		reach, err = undoer.Survey(ctx, req, func(l undo.Line) error {
 			if l.Plan != nil {
 				plan = *l.Plan
@@ -62,7 +63,7 @@ func (u Undo) Run(ctx context.Context, req undo.Request, emit func(undo.Line) er
 		return nil, err
 	}
 	// The archive must also have each DDL that the definitions reflect. So it has to catch up once more.
-	err = u.inArchive(ctx, func(from *backup.Archive, undoer *undo.Undoer) error {
+	err = u.inArchive(ctx, func(from *archived.Archive, undoer *undo.Undoer) error {
 		if len(reach.Tables) == 0 {
 			return undoer.Run(ctx, req, emit)
 		}
@@ -77,13 +78,13 @@ func (u Undo) Run(ctx context.Context, req undo.Request, emit func(undo.Line) er
 }
 
 // inArchive waits until the archive has all that the source has committed by now, and calls do.
-func (u Undo) inArchive(ctx context.Context, do func(*backup.Archive, *undo.Undoer) error) error {
+func (u Undo) inArchive(ctx context.Context, do func(*archived.Archive, *undo.Undoer) error) error {
 	source, err := u.Source.GTIDs(ctx)
 	if err != nil {
 		return err
 	}
 	told := false
-	open := func(ctx context.Context) (*backup.Archive, error) {
+	open := func(ctx context.Context) (*archived.Archive, error) {
 		a, err := u.Open(ctx)
 		if err == nil && !told && a.Covers(source) != nil {
 			u.Note("waiting until the archive has caught up with the source")
@@ -91,7 +92,7 @@ func (u Undo) inArchive(ctx context.Context, do func(*backup.Archive, *undo.Undo
 		}
 		return a, err
 	}
-	from, err := backup.AwaitServer(ctx, open, u.Patience, source, func(error) bool { return true })
+	from, err := archived.AwaitServer(ctx, open, u.Patience, source, func(error) bool { return true })
 	if from == nil {
 		return err
 	}
@@ -114,13 +115,13 @@ func (u Undo) inArchive(ctx context.Context, do func(*backup.Archive, *undo.Undo
 // transaction first. plain has the way on of that refusal. If Run would work, it becomes the first choice. obstacle is
 // a reason against Run that only the caller knows, or nil.
 func (u Undo) Advise(ctx context.Context, req undo.Request, first string, plain Advice, obstacle error) Advice {
-	var plan backup.Plan
+	var plan restorer.Plan
 	if obstacle == nil {
 		plan, obstacle = u.usableBackup(ctx, req, first)
 	}
 	if obstacle != nil { // backquotes would make the commands in that error look like a way on
 		return Advice{fmt.Sprintf("%s. With a backup in the archive, %s would bring back all rows. That does not work "+
-			"here: %s", plain.Next, restoreCascades, strings.ReplaceAll(backup.Explain(obstacle).Error(), "`", "")),
+			"here: %s", plain.Next, restoreCascades, strings.ReplaceAll(archived.Explain(obstacle).Error(), "`", "")),
 			plain.Flags}
 	}
 	flags := restoreCascades
@@ -137,7 +138,7 @@ func (u Undo) Advise(ctx context.Context, req undo.Request, first string, plain 
 type Advice struct{ Next, Flags string }
 
 // usableBackup returns the plan for the backup that leads to a transaction on this machine.
-func (u Undo) usableBackup(ctx context.Context, req undo.Request, name string) (plan backup.Plan, err error) {
+func (u Undo) usableBackup(ctx context.Context, req undo.Request, name string) (plan restorer.Plan, err error) {
 	request := u.Scratch
 	request.Planned, request.Progress = nil, func(string, string, uint64, uint64) {}
 	request.Moment.Target.History, request.Moment.Options.History = req.History, req.History
@@ -160,7 +161,7 @@ func (u Undo) usableBackup(ctx context.Context, req undo.Request, name string) (
 		}
 		request.Moment = restore.Moment{Latest: true, AnyAge: true}
 	}
-	if plan, err = from.Plan(ctx, request); err != nil {
+	if plan, err = restorer.Preview(ctx, from, request); err != nil {
 		return plan, err
 	}
 	return plan, doubt(plan.Doubts, nil)

@@ -134,6 +134,9 @@ type Details struct {
 	Events map[string]bool `json:"events,omitempty"`
 }
 
+// Withheld takes the place of a secret in Details, so that a restore can say that a value is missing.
+const Withheld = "(a secret, which backups do not keep)"
+
 // Current returns the last time at which the backup's data are known to have been those of the source. That is long
 // before the copy for a stalled replica, and long after the last commit for an idle source.
 func (m Manifest) Current() time.Time {

@@ -1,0 +1,97 @@
+package scratch
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+// HasFile reports whether a directory has an entry of any type with that name.
+func HasFile(dir, name string) bool {
+	_, err := os.Lstat(filepath.Join(dir, name))
+	return err == nil
+}
+
+// FileHead returns n bytes, also with an error.
+func FileHead(path string, n int) ([]byte, error) {
+	head := make([]byte, n)
+	f, err := os.Open(path)
+	if err != nil {
+		return head, err
+	}
+	if _, err = io.ReadFull(f, head); err != nil {
+		err = fmt.Errorf("read %s: %w", path, err)
+	}
+	return head, errors.Join(err, f.Close())
+}
+
+// SizeOfFiles adds up the files with one of some suffixes. It leaves out those that it cannot see.
+func SizeOfFiles(dir string, suffixes ...string) (size uint64) {
+	_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		for _, suffix := range suffixes {
+			if err != nil || !strings.HasSuffix(path, suffix) {
+				continue
+			}
+			if info, err := e.Info(); err == nil {
+				size += uint64(info.Size())
+			}
+		}
+		return nil
+	})
+	return size
+}
+
+// CheckWritable refuses a directory that this process cannot change.
+func CheckWritable(dir string) error {
+	const writeAndEnter = 3
+	if err := syscall.Access(dir, writeAndEnter); errors.Is(err, syscall.EROFS) {
+		return fmt.Errorf("cannot write into %s: %w. If it is a snapshot, make a writable clone", dir, err)
+	} else if err != nil {
+		return fmt.Errorf("cannot write into %s: %w; run the command as its owner or as root", dir, err)
+	}
+	return nil
+}
+
+// SyncTree syncs all files and directories. A server does not sync those of MyISAM.
+func SyncTree(dir string) error {
+	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || !e.IsDir() && !e.Type().IsRegular() {
+			return err
+		}
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		return errors.Join(f.Sync(), f.Close())
+	})
+}
+
+// NamesDir reports whether the path in an option of a server is that of its data directory.
+func NamesDir(path, dataDir string) bool {
+	path = Resolve(path, dataDir)
+	a, _ := os.Stat(path)
+	b, _ := os.Stat(dataDir)
+	return path == dataDir || os.SameFile(a, b)
+}
+
+// Resolve returns the absolute form of the path in an option of a server.
+func Resolve(path, dataDir string) string {
+	if filepath.IsAbs(path) {
+		return filepath.Clean(path)
+	}
+	return filepath.Join(dataDir, path)
+}
+
+// FirstNames returns the first names of a list.
+func FirstNames(names []string) string {
+	const most = 5
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
