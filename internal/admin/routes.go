@@ -2,6 +2,7 @@ package admin
 
 import (
 	_ "embed" // for openapi.json
+	"errors"
 	"net/http"
 	"net/http/pprof"
 	"slices"
@@ -195,13 +196,32 @@ func profiles() []route {
 func (s *Server) mux(routes []route) http.Handler {
 	mux := http.NewServeMux()
 	for _, r := range routes {
-		handle := r.handle
+		handle := s.unlessWaiting(r)
 		if r.Needs > api.MayNothing {
 			handle = s.guarded(r.Needs, handle)
 		}
 		mux.HandleFunc(r.Pattern(), s.audited(r.ID, handle))
 	}
 	return s.unrouted(mux)
+}
+
+// unlessWaiting returns the handler of a route. While the node runs only Raft, it answers only for its status, and for
+// the end of the upgrade.
+func (s *Server) unlessWaiting(r route) http.HandlerFunc {
+	always := []string{
+		api.OpGetHealth.ID, api.OpGetReadiness.ID, api.OpGetMetrics.ID, api.OpGetStatus.ID, api.OpGetCluster.ID,
+		api.OpFinishUpgrade.ID,
+	}
+	if s.cfg.Waits == nil || slices.Contains(always, r.ID) {
+		return r.handle
+	}
+	return func(w http.ResponseWriter, req *http.Request) {
+		if why := s.cfg.Waits(); why != "" {
+			s.fail(w, &failure{api.CodeUnavailable, errors.New("this node waits: " + why), "see `kingbus status`"})
+			return
+		}
+		r.handle(w, req)
+	}
 }
 
 //go:embed openapi.json

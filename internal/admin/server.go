@@ -39,6 +39,8 @@ type Config struct {
 	// Status returns the status of the node. It is called for every request, possibly concurrently,
 	// and must not block for long. The server sets Ready, Now and the verdicts.
 	Status func() api.Status
+	// Waits returns why the node runs only Raft, or "". Meanwhile, the server refuses most requests. It may be nil.
+	Waits func() string
 	// CatchUp waits until this node has applied all that the cluster has committed. It may be nil.
 	CatchUp func(ctx context.Context) error
 	// Vouch refuses a time for which the source may lack transactions: see source.Witness. It may be nil.

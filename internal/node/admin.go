@@ -27,6 +27,7 @@ type httpAPI struct {
 	listener net.Listener
 	server   *admin.Server
 	notifier *webhook.Notifier
+	ended    <-chan struct{} // nil before serve
 }
 
 func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
@@ -85,6 +86,7 @@ func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
 		Slots:       n.slots,
 		Archive:     n.archiver,
 		Status:      n.status,
+		Waits:       n.unserved,
 		Binlog:      n.binlog,
 		Vouch:       n.witness.Vouch,
 		Group:       group,
@@ -104,17 +106,19 @@ func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
 	return a, err
 }
 
-func (a *httpAPI) run(t *tasks) {
-	ended := t.run("admin", func() error { return a.server.Serve(a.listener) })
+// serve starts the server. A second call only makes it stop before the parts that have started since the first.
+func (a *httpAPI) serve(t *tasks) {
+	if a.ended == nil {
+		a.ended = t.run("admin", func() error { return a.server.Serve(a.listener) })
+	}
 	t.stops = append(t.stops, stage{"admin", func(ctx context.Context) error {
 		// Running requests get one second. A long download must not delay the stop.
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		err := a.server.Shutdown(ctx)
-		<-ended
+		<-a.ended
 		return err
 	}})
-	t.background("notifications", a.notifier.Run)
 }
 
 // enrolment returns nil for a node without a CA.

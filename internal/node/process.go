@@ -117,6 +117,12 @@ func (p *Process) start(ctx context.Context) (*Node, error) {
 	if err := n.buildParts(); err != nil {
 		return nil, err
 	}
+	if err := n.awaitFloor(ctx); err != nil || ctx.Err() != nil {
+		return nil, err
+	}
+	if err := n.openPort(); err != nil { // last, so that no application waits at the port for a start that fails
+		return nil, err
+	}
 	n.runParts()
 	return n, nil
 }

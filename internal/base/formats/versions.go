@@ -3,6 +3,10 @@ package formats
 // Newest is the newest data format that this kingbus writes.
 const Newest = 12
 
+// Oldest is the oldest data format that this kingbus writes, which is that of 0.9.0. A node reads all older ones, but
+// runs only Raft until its cluster has this format. So only later formats need a check before a feature is used.
+const Oldest = 11
+
 // The data formats that introduced each feature. A node uses a feature only when its cluster
 // writes that format.
 const (

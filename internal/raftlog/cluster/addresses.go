@@ -125,6 +125,10 @@ func (p *peers) dial(ctx context.Context, kind peer.Kind, m Member) (*peer.Conn,
 	for _, address := range p.addresses(m) {
 		c, answer, err := peer.DialMoved(ctx, p.config, address, p.n.hello(kind, m.ID), endpoint)
 		if err == nil {
+			if err := p.n.checkRelease(answer); err != nil {
+				_ = c.Close()
+				return nil, peer.Hello{}, err
+			}
 			p.noteEndpoint(c)
 			return c, answer, nil
 		}

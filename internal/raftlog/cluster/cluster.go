@@ -123,9 +123,9 @@ type Peering struct {
 	// Patience is the unit of time for all other waits for nodes: until one has taken over leadership,
 	// or until a former leader has noticed that it has no majority. 0 means Election, but at least 1 s.
 	Patience time.Duration
-	// MinFormat and MaxFormat are the format versions of log and folder that this node supports. 0
-	// means all versions, from 1 to formats.Newest. A group writes the highest version that all its
-	// members support.
+	// MinFormat and MaxFormat are the formats that this node writes. 0 means formats.Oldest and
+	// formats.Newest. A group writes the highest format that all its members support. For a group
+	// below MinFormat, see floor.go.
 	MinFormat, MaxFormat uint16
 	// HoldFormat keeps a group at its format, if that is not newer: see Node.Held.
 	HoldFormat uint16
@@ -158,7 +158,7 @@ func (c *Config) setDefaults() error {
 		c.Patience = max(c.Election, time.Second)
 	}
 	if c.MinFormat == 0 {
-		c.MinFormat = 1
+		c.MinFormat = formats.Oldest
 	}
 	if c.MaxFormat == 0 {
 		c.MaxFormat = formats.Newest
@@ -332,6 +332,9 @@ func Open(cfg Config) (_ *Node, err error) {
 	if members := n.group().Members; cfg.RefuseInsecure && len(members) == 1 && members[0].Address == "" {
 		return nil, ErrInsecure
 	}
+	if err := n.refuseOldMembers(); err != nil {
+		return nil, err
+	}
 	n.start()
 	return n, nil
 }
@@ -443,6 +446,9 @@ func (n *Node) ProposeHere(ctx context.Context, payload []byte) error {
 func (n *Node) enter(ctx context.Context, payload []byte, wake func()) error {
 	if len(payload) == 0 || len(payload) > MaxPayload {
 		return fmt.Errorf("propose %d bytes: %w", len(payload), ErrTooLarge)
+	}
+	if n.BelowFloor() { // another leader may accept it
+		return fmt.Errorf("%w (%w)", ErrBelowFloor, ErrDropped)
 	}
 	h := handle{
 		length:   uint32(len(payload)),

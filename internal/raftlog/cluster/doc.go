@@ -114,5 +114,6 @@
 //
 // The cluster writes the highest format that all members know, unless an operator holds the upgrade
 // at an older one. It never returns to a lower format. A node that does not know the cluster's format
-// is refused. A node that cannot interpret an entry stops, and never skips the entry.
+// is refused. A node that cannot interpret an entry stops, and never skips the entry. A node
+// reads all older formats, but writes only those from its floor on (floor.go).
 package cluster

@@ -13,7 +13,7 @@ import (
 var ErrNotUpgraded = errors.New("the upgrade cannot be finished")
 
 // Held reports whether the group keeps an older format until FinishUpgrade. One member's hold is enough. The hold of
-// a member that is down may be unknown, but the leader raises no format without its report.
+// a member that is down may be unknown, but the leader raises no format beyond the floor without its report.
 func (n *Node) Held() bool {
 	group := n.group()
 	if group.Format == 0 || group.Format >= n.cfg.MaxFormat {
@@ -27,9 +27,14 @@ func (n *Node) Held() bool {
 }
 
 // FinishUpgrade raises the format in spite of all holds, and waits until this node has applied that. The holds need no
-// removal, because they name an older format from then on. FinishUpgrade may be repeated.
+// removal, because they name an older format from then on. Below the floor, it raises the format only to the floor.
+// FinishUpgrade may be repeated.
 func (n *Node) FinishUpgrade(ctx context.Context) error {
-	if done, err := n.upgraded(); done || err != nil { // an older leader does not know the question
+	if n.BelowFloor() { // this node may only have missed the raise, and then must not end the next hold
+		if err := n.CatchUp(ctx); err != nil || !n.BelowFloor() {
+			return err
+		}
+	} else if done, err := n.upgraded(); done || err != nil {
 		return err
 	}
 	if _, _, err := n.throughLeader(ctx, question{Do: "finish"}); err != nil {
@@ -40,6 +45,9 @@ func (n *Node) FinishUpgrade(ctx context.Context) error {
 
 // finish is the leader's part of FinishUpgrade.
 func (n *Node) finish(ctx context.Context) error {
+	if n.BelowFloor() {
+		return n.raiseFormat(ctx, n.cfg.MinFormat)
+	}
 	if done, err := n.upgraded(); done || err != nil {
 		return err
 	}
@@ -71,6 +79,6 @@ func (n *Node) raiseFormat(ctx context.Context, format uint16) error {
 	if err := n.propose(ctx, pb.ConfChangeUpdateNode, change{Member: self, Format: format}); err != nil {
 		return fmt.Errorf("raise the format to %d: %w", format, err)
 	}
-	n.log.Info("all nodes support a newer format, so the cluster uses it from now on", "format", format)
+	n.log.Info("the cluster uses a newer format from now on", "format", format)
 	return nil
 }

@@ -213,6 +213,9 @@ func (n *Node) updateMembers(ctx context.Context) error {
 	if err := n.settle(ctx); err != nil {
 		return err
 	}
+	if n.BelowFloor() {
+		return n.leadBelowFloor(ctx)
+	}
 	if format <= group.Format || n.Held() {
 		return nil
 	}

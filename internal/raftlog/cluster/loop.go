@@ -106,7 +106,7 @@ func (n *Node) pass() error {
 	}
 	var known *pb.Message // from a leader that knows how far this node has the log
 	for _, i := range in {
-		if n.withholds(i.m) {
+		if n.withholds(i.m) || n.yields(i.m) {
 			continue
 		}
 		switch t := i.m.GetType(); {
@@ -229,6 +229,7 @@ func (n *Node) handleReady(in []incoming, known *pb.Message) {
 			switch t := m.GetType(); {
 			case raft.IsLocalMsgTarget(m.GetTo()):
 			case n.lost.index != 0 && (t == pb.MsgVote || t == pb.MsgPreVote): // this node must not be elected
+			case n.yields(m):
 			case t == pb.MsgVote:
 				calls = append(calls, m)
 			case t == pb.MsgApp:

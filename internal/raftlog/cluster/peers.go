@@ -37,6 +37,7 @@ const (
 	refusedCluster = "wrong-cluster"
 	refusedNode    = "wrong-node"
 	refusedFormat  = "format"
+	refusedRelease = "old-release" // unlike refusedFormat, it does not stop the caller
 )
 
 // peers manages this node's connections to other nodes: a sender for each of them, and a server.
@@ -240,6 +241,9 @@ func (p *peers) Welcome(h peer.Hello) (peer.Hello, error) {
 		return refuse(refusedFormat, "node %s supports formats from %d on, but node %s writes formats up to %d", h.Name,
 			h.MinFormat, n.cfg.Name, n.cfg.MaxFormat)
 	}
+	if err := n.checkRelease(h); err != nil {
+		return refuse(refusedRelease, "%v", err)
+	}
 	if _, is := group.ByID(h.From); is {
 		p.noteAddress(h)
 	}
@@ -289,7 +293,8 @@ func (n *Node) hello(kind peer.Kind, to uint64) peer.Hello {
 	cluster := n.clusterID.Load()
 	return peer.Hello{
 		Kind: kind, Cluster: cluster, From: n.id, To: to, Name: n.cfg.Name, Address: n.cfg.Address,
-		MinFormat: n.cfg.MinFormat, MaxFormat: n.cfg.MaxFormat, Last: n.segments.LastIndex(), Member: cluster != 0,
+		MinFormat: 1, // it reads all formats
+		MaxFormat: n.cfg.MaxFormat, Last: n.segments.LastIndex(), Member: cluster != 0,
 	}
 }
 
@@ -297,9 +302,15 @@ func (n *Node) hello(kind peer.Kind, to uint64) peer.Hello {
 // TLS, any host can connect to this node, let it connect back, and refuse it. So refusals count
 // only if they come from members.
 func (n *Node) refused(by Member, err error) error {
-	var r *peer.Refusal
 	authenticated := n.cfg.PeerTLS != nil && !n.cfg.PeerAllowClear
-	if _, member := n.group().ByID(by.ID); !errors.As(err, &r) || !member && !authenticated {
+	if _, member := n.group().ByID(by.ID); !member && !authenticated {
+		return nil
+	}
+	if errors.Is(err, ErrOldMember) {
+		return err
+	}
+	var r *peer.Refusal
+	if !errors.As(err, &r) {
 		return nil
 	}
 	var why error

@@ -13,8 +13,9 @@ import (
 type report struct {
 	Name      string `json:"name"`
 	Address   string `json:"address"`
-	MaxFormat uint16 `json:"max_format"`
-	Leader    uint64 `json:"leader,string"` // the leader that the node knows; 0 if it knows none
+	MinFormat uint16 `json:"min_format,omitempty"` // 0.9.0 has none, and writes all formats
+	MaxFormat uint16 `json:"max_format"`           // see nextFormat
+	Leader    uint64 `json:"leader,string"`        // the leader that the node knows; 0 if it knows none
 	First     uint64 `json:"first"`
 	Last      uint64 `json:"last"`
 	Applied   uint64 `json:"applied"`
@@ -59,8 +60,8 @@ func (n *Node) report() report {
 func (n *Node) raftReport() report {
 	_, refused := n.repairer.state()
 	r := report{
-		Name: n.cfg.Name, Address: n.cfg.Address, MaxFormat: n.cfg.MaxFormat, Leader: n.Leader(),
-		First: n.segments.FirstIndex(), Last: n.segments.LastIndex(), Applied: n.applied.Load(),
+		Name: n.cfg.Name, Address: n.cfg.Address, MinFormat: n.cfg.MinFormat, MaxFormat: n.nextFormat(),
+		Leader: n.Leader(), First: n.segments.FirstIndex(), Last: n.segments.LastIndex(), Applied: n.applied.Load(),
 		Hangs: n.hangs() > 0 || refused != nil, Installing: n.catcher.progress(), HoldFormat: n.cfg.HoldFormat,
 	}
 	if since := n.fullSince.Load(); since != nil {

@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
@@ -39,18 +40,8 @@ var update = flag.Bool("update", false, "write the data directories of the curre
 // again. The others are from one cluster: a voter, a learner whose installation was interrupted,
 // and a node that waits to be added.
 const (
-	goldenFolder   = "testdata/folder-v1"
-	goldenFirst    = "testdata/folder-v2"
-	goldenThird    = "testdata/folder-v3"
-	goldenFourth   = "testdata/folder-v4"
-	goldenFifth    = "testdata/folder-v5"
-	goldenSixth    = "testdata/folder-v6"
-	goldenSeventh  = "testdata/folder-v7"
-	goldenEighth   = "testdata/folder-v8"
-	goldenNinth    = "testdata/folder-v9"
-	goldenTenth    = "testdata/folder-v10"
-	goldenEleventh = "testdata/folder-v11"
-	goldenGroup    = "testdata/folder-v12" // written by -update
+	goldenFolder = "testdata/folder-v1"
+	goldenGroup  = "testdata/folder-v12" // written by -update
 )
 
 // fillGolden creates the content of the golden folders: two files, an aborted transaction, a large
@@ -83,9 +74,9 @@ func testGoldenFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := goldenConfig(dir)
-	cfg.Cluster.Peering.MaxFormat = 1 // or the node would raise the format at any moment
+	cfg.Cluster.Peering.HoldFormat = 1 // or the node would raise the format at any moment
 	s := openGolden(t, cfg)
-	if _, err := s.Lead(t.Context()); err != nil {
+	if _, err := s.node.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	want.of(s).check()
@@ -119,25 +110,55 @@ func testGoldenFolder(t *testing.T) {
 	want.grow(t, s, openGolden(t, two))
 }
 
-// TestGoldenGroup opens the data folders of a cluster as kingbus left them.
+// TestGoldenGroup opens the data folders of a cluster as kingbus left them. The learner is down at first, and
+// so misses the raise of the format.
 func TestGoldenGroup(t *testing.T) {
 	if *update {
 		makeGoldenGroup(t)
 	}
-	bubble.Run(t, "format=1", func(t *testing.T) { testGoldenGroup(t, goldenFirst, 1) })
-	bubble.Run(t, "format=3", func(t *testing.T) { testGoldenGroup(t, goldenThird, 3) })
-	bubble.Run(t, "format=4", func(t *testing.T) { testGoldenGroup(t, goldenFourth, 4) })
-	bubble.Run(t, "format=5", func(t *testing.T) { testGoldenGroup(t, goldenFifth, 5) })
-	bubble.Run(t, "format=6", func(t *testing.T) { testGoldenGroup(t, goldenSixth, 6) })
-	bubble.Run(t, "format=7", func(t *testing.T) { testGoldenGroup(t, goldenSeventh, 7) })
-	bubble.Run(t, "format=8", func(t *testing.T) { testGoldenGroup(t, goldenEighth, 8) })
-	bubble.Run(t, "format=9", func(t *testing.T) { testGoldenGroup(t, goldenNinth, 9) })
-	bubble.Run(t, "format=10", func(t *testing.T) { testGoldenGroup(t, goldenTenth, 10) })
-	bubble.Run(t, "format=11", func(t *testing.T) { testGoldenGroup(t, goldenEleventh, 11) })
-	bubble.Run(t, "format=12", func(t *testing.T) { testGoldenGroup(t, goldenGroup, 12) })
+	for format := uint16(1); format <= formats.Newest; format++ {
+		folder := fmt.Sprint("testdata/folder-v", format)
+		switch format {
+		case 1:
+			folder = "testdata/folder-v2"
+		case 2:
+			continue // see TestClusterOfFormat2
+		}
+		for _, hold := range []uint16{0, format} {
+			bubble.Run(t, fmt.Sprintf("format=%d,hold=%d", format, hold), func(t *testing.T) {
+				testGoldenGroup(t, folder, format, hold)
+			})
+		}
+	}
 }
 
-func testGoldenGroup(t *testing.T, folder string, format uint16) {
+// passFloor waits until the leader of a stored cluster may write, although a member is down. A hold below the floor
+// must keep it from that until the upgrade is finished, while the binlog can be read.
+func passFloor(t *testing.T, s *Stream, format, hold uint16, check func()) {
+	t.Helper()
+	if hold != 0 && hold < formats.Oldest {
+		some, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if _, err := s.Lead(some); err == nil || s.node.Format() != format {
+			t.Fatalf("with a hold: %v, %+v", err, s.Status().Node)
+		}
+		check()
+		change := map[string]json.RawMessage{"slots/k": json.RawMessage("1")}
+		if err := s.ChangeSettings(t.Context(), s.Settings().Revision, change); !errors.Is(err, cluster.ErrBelowFloor) {
+			t.Errorf("a change of the settings below the floor: %v", err)
+		}
+		if err := s.node.FinishUpgrade(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	time.Sleep(10 * time.Second)
+	if got := s.node.Format(); got != max(format, formats.Oldest) {
+		t.Fatalf("format %d has become %d while a member is down", format, got)
+	}
+	check()
+}
+
+func testGoldenGroup(t *testing.T, folder string, format, hold uint16) {
 	want := wantGolden(t)
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(folder)); err != nil {
@@ -147,14 +168,15 @@ func testGoldenGroup(t *testing.T, folder string, format uint16) {
 	open := func(name string) *Stream {
 		cfg := goldenConfig(filepath.Join(dir, name))
 		cfg.Cluster.Peering = hosts.peering(t, name)
+		cfg.Cluster.HoldFormat = hold
 		return openGolden(t, cfg)
 	}
 	one := open("n1")
+	passFloor(t, one, format, hold, want.of(one).check)
 	if _, err := one.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	want.of(one).check()
-	if st := one.Status().Node; st.Format != format || !st.Voter || st.Name != "n1" {
+	if st := one.Status().Node; !st.Voter || st.Name != "n1" {
 		t.Errorf("node %+v", st)
 	}
 	members := membersOf(one)
@@ -186,7 +208,9 @@ func testGoldenGroup(t *testing.T, folder string, format uint16) {
 	}
 	want.of(four).wait()
 	want.of(four).check()
-	await(t, four, "the installation is over", func(Status) bool { return !four.Cluster().CatchingUp() })
+	await(t, four, "the installation is over", func(st Status) bool {
+		return !four.Cluster().CatchingUp() && st.Node.Format >= formats.Oldest
+	})
 	if _, err := os.Stat(filepath.Join(dir, "n4", "install")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the file of the installation: %v", err)
 	}

@@ -22,7 +22,7 @@ func (s *Stream) storeHold(ctx context.Context) {
 	for own := s.cfg.Cluster.HoldFormat; own > 0; {
 		now, format := s.Settings(), s.node.Format()
 		switch {
-		case format == 0: // this node is no member yet
+		case format == 0 || s.node.BelowFloor(): // this node is no member yet, or writes nothing
 		case format > own:
 			s.log.Warn("the hold has no effect, because the cluster has a newer data format", "hold", own,
 				"format", format, "next_step", "remove "+formats.HoldEnv+" from the environment")

@@ -24,7 +24,7 @@ func TestSettingsDuringUpgrade(t *testing.T) { bubble.Test(t, testSettingsDuring
 
 func testSettingsDuringUpgrade(t *testing.T) {
 	cfg := goldenConfig(t.TempDir())
-	cfg.Cluster.Peering.MaxFormat = 3
+	cfg.Cluster.Peering.MinFormat, cfg.Cluster.Peering.MaxFormat = 3, 3
 	if err := New(cfg).ChangeSettings(t.Context(), 0, nil); !errors.Is(err, cluster.ErrNoLeader) {
 		t.Errorf("before the start: %v", err)
 	}

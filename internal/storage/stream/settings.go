@@ -115,6 +115,9 @@ func (s *Stream) fit(
 		return nil, cluster.ErrNoLeader
 	}
 	check := func() (map[string]json.RawMessage, error) {
+		if node.BelowFloor() {
+			return nil, cluster.ErrBelowFloor
+		}
 		format := node.Status().Format
 		if stored := s.Settings(); stored.Revision == revision { // the leader refuses any other revision
 			if err := meta.CheckVariables(format, stored, values); err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/binlogtest"
@@ -48,8 +49,10 @@ type simNodeEnv struct {
 	skew atomic.Int64 // how far its clock is ahead, in nanoseconds
 }
 
-// simTypes are the event types by format. The oldest release does not know Transaction_payload.
-var simTypes = []binlog.Types{1: {MySQL: binlog.TypePartialUpdateRows}, 2: eventTypes[2], 3: eventTypes[3]}
+// simTypes are the event types by format. The older release does not know Transaction_payload.
+var simTypes = []binlog.Types{
+	formats.Oldest: {MySQL: binlog.TypePartialUpdateRows}, formats.Newest: eventTypes[formats.Newest],
+}
 
 const (
 	simScriptTime = 1700000000 // timestamps of the script
@@ -130,7 +133,7 @@ func (m *sim) configure(n *simNode, cfg *Config) {
 	cfg.eventTypes = simTypes
 	cfg.Cluster.DataKey = n.key
 	if n.old = n.old && n.member; n.old { // an added node always has the newer release
-		cfg.Cluster.Peering.MaxFormat = 1 + uint16(m.seed%2)
+		cfg.Cluster.Peering.MaxFormat = formats.Oldest
 	}
 	cfg.Now = func() time.Time {
 		return time.Unix(simScriptTime, 0).Add(time.Since(m.env.began) + time.Duration(n.skew.Load()))

@@ -357,8 +357,11 @@ func (s *Stream) leadLoop(ctx context.Context) error {
 	identified := sync.OnceFunc(func() { close(s.identified) })
 	for ctx.Err() == nil {
 		lead, err := s.node.Lead(ctx)
-		if err != nil {
+		if err != nil || s.node.AwaitFloor(ctx) != nil {
 			return nil // closing, or failed: Failed reports that
+		}
+		if lead.Err() != nil { // it has ended below the floor
+			continue
 		}
 		if lead != last { // otherwise, this is another attempt of the same leader
 			s.keepForDeparted()
@@ -514,7 +517,7 @@ func (s *Stream) Changed() <-chan struct{} {
 }
 
 // Lead blocks until this node leads, has applied an entry of its own term, and the cluster has its
-// identity. The returned context ends with the leadership.
+// identity and a format that this node writes. The returned context ends with the leadership.
 func (s *Stream) Lead(ctx context.Context) (context.Context, error) {
 	for {
 		lead, err := s.node.Lead(ctx)

@@ -29,6 +29,7 @@ func clockRig(t *testing.T, format uint16, future bool) (*rig, *testClock) {
 	const start = 1700000000
 	clock.seconds.Store(start)
 	r.cfg.FS, r.cfg.Now, r.cfg.Cluster.Peering.MaxFormat = memfs.New(2), clock.now, format
+	r.cfg.Cluster.Peering.MinFormat = format
 	var limits testLimits
 	r.cfg.Retention = limits.retention
 	r.cfg.Kept = func(now meta.Settings) []string {

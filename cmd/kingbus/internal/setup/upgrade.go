@@ -20,6 +20,6 @@ needs this command. See docs/upgrade.md.`,
 	return cli.Group(&cobra.Command{
 		Use: "upgrade", Short: "Finish an upgrade that is held", Example: finish.Example,
 	}, cli.Changing(p, finish, nil, func(ctx context.Context, c *cli.Client, _ []string) (string, error) {
-		return "the cluster writes the newest data format", api.OpFinishUpgrade.Call(ctx, c.Client)
+		return "no hold keeps the cluster at its previous data format", api.OpFinishUpgrade.Call(ctx, c.Client)
 	}))
 }
