@@ -2,6 +2,9 @@
 - name: Copy the package
   ansible.builtin.copy: {src: "{{ kb_package }}", dest: /var/cache/kingbus.deb, mode: "0644"}
 
+- name: Check the data format
+  ansible.builtin.import_tasks: format.yml
+
 - name: Install the package
   ansible.builtin.command: dpkg --install /var/cache/kingbus.deb
   register: kb_dpkg

@@ -10,6 +10,9 @@
 - name: Copy the package
   ansible.builtin.copy: {src: "{{ kb_package }}", dest: /var/cache/kingbus.deb, mode: "0644"}
 
+- name: Check the data format
+  ansible.builtin.import_tasks: format.yml
+
 - name: Look for upgrades
   ansible.builtin.shell: |
     set -e
