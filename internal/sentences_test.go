@@ -44,6 +44,8 @@ var (
 		`Except|Warning|Headline)\b($|[^(])`)
 	words    = regexp.MustCompile(`[a-z]{2}[,:]? [a-z]{2}`)
 	searches = regexp.MustCompile(`^strings\.(Contains|Has.*fix|Cut.*|Trim.*fix|(Last)?Index|Replace.*|Split.*)$`)
+	// sentinelText matches the text of one of our own errors.
+	sentinelText = regexp.MustCompile(`\b[eE]rr[A-Z]\w*\.Error\(\)$`)
 )
 
 // TestSentences refuses code that looks for words in an error or a message, because a better wording would
@@ -78,9 +80,12 @@ func TestSentences(t *testing.T) {
 func readsSentence(node ast.Node) bool {
 	switch n := node.(type) {
 	case *ast.BinaryExpr:
+		if n.Op != token.EQL && n.Op != token.NEQ {
+			return false
+		}
 		_, constant := n.Y.(*ast.BasicLit)
-		return (n.Op == token.EQL || n.Op == token.NEQ) && constant && textName.MatchString(types.ExprString(n.X)) &&
-			words.MatchString(types.ExprString(n.Y))
+		x, y := types.ExprString(n.X), types.ExprString(n.Y)
+		return constant && textName.MatchString(x) && words.MatchString(y) || sentinelText.MatchString(y)
 	case *ast.CallExpr:
 		if !searches.MatchString(types.ExprString(n.Fun)) {
 			return false

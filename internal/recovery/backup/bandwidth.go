@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -39,7 +38,10 @@ func (c *creation) limited(ctx context.Context, tool scratch.Command, d *donor) 
 }
 
 func (c *creation) stream(ctx context.Context, tool scratch.Command, mbstream string) error {
-	if err := cmp.Or(os.Mkdir(c.copy.Server.DataDir, 0o700), tool.Owner.Take(c.copy.Server.DataDir)); err != nil {
+	if err := os.Mkdir(c.copy.Server.DataDir, 0o700); err != nil {
+		return err
+	}
+	if err := tool.Owner.Take(c.copy.Server.DataDir); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -46,7 +46,10 @@ func (c *creation) copyServer(ctx context.Context) error {
 		return fmt.Errorf("--work-dir: %w", err)
 	}
 	lacking, err := c.copy.Server.Program.Lacks(ctx, c.copy.Server.Owner, c.work.Path, d.plugins)
-	if err = cmp.Or(err, judgeLibraries(c.copy.Server.Program, lacking), c.prepareKeys(ctx, d)); err != nil {
+	if err = cmp.Or(err, judgeLibraries(c.copy.Server.Program, lacking)); err == nil {
+		err = c.prepareKeys(ctx, d)
+	}
+	if err != nil {
 		return fmt.Errorf("%s: %w", d.Name, err)
 	}
 	if err := copyIt(ctx, d); err != nil {

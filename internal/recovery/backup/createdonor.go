@@ -169,7 +169,10 @@ func (c *creation) look(ctx context.Context, conn mysqlctl.Conn, d *donor) (err 
 		return fmt.Errorf("%w, which is %s and not %s", errElsewhere, st.Variables["hostname"], here)
 	}
 	status, err := instance.Show(ctx, conn, "SHOW SESSION STATUS LIKE 'Ssl_cipher'")
-	if err = cmp.Or(err, st.Add(ctx, conn, instance.Files)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := st.Add(ctx, conn, instance.Files); err != nil {
 		return err
 	}
 	d.files, d.plugins, d.tls = st.Storage, st.Libraries, status["ssl_cipher"] != ""

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -64,7 +63,13 @@ func (c *creation) keep() (k keptCopy, err error) {
 	path := filepath.Join(filepath.Dir(old), keptPrefix+strings.TrimPrefix(filepath.Base(old), scratch.DirPrefix))
 	k = keptCopy{Archive: c.to.Archive(), DataDir: c.copy.Server.DataDir, Manifest: c.copy.Manifest, Details: c.details}
 	k.Manifest.Began = c.to.Began
-	if err := cmp.Or(os.Chown(old, os.Geteuid(), -1), os.Chmod(old, 0o700), os.Rename(old, path)); err != nil {
+	if err := os.Chown(old, os.Geteuid(), -1); err != nil {
+		return k, err
+	}
+	if err := os.Chmod(old, 0o700); err != nil {
+		return k, err
+	}
+	if err := os.Rename(old, path); err != nil {
 		return k, err
 	}
 	c.work.Path = path
@@ -75,7 +80,10 @@ func (c *creation) keep() (k keptCopy, err error) {
 		return k, err
 	}
 	text, err := json.Marshal(k)
-	if err = cmp.Or(err, scratch.SyncTree(k.DataDir)); err != nil {
+	if err != nil {
+		return k, err
+	}
+	if err := scratch.SyncTree(k.DataDir); err != nil {
 		return k, err
 	}
 	f, err := os.OpenFile(filepath.Join(path, keptFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_SYNC, 0o600)

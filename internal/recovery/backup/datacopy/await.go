@@ -4,13 +4,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/recovery/restore"
 )
 
-// AwaitArchive calls judge with ever newer views of the archive, while it returns restore.ErrUnarchived.
+// UnarchivedError means that the archive still lacks transactions of a copy after the wait.
+type UnarchivedError struct {
+	Waited time.Duration
+	// Err is a restore.ErrUnarchived that names the transactions.
+	Err error
+}
+
+func (e *UnarchivedError) Error() string {
+	return fmt.Sprintf("after %s, %v. They are errant transactions, or the archive is behind: `kingbus check` shows "+
+		"which. Copy another server, or give a longer --wait", e.Waited, e.Err)
+}
+
+func (e *UnarchivedError) Unwrap() error { return e.Err }
+
+// AwaitArchive calls judge with ever newer views of the archive, while it returns restore.ErrUnarchived. After
+// c.Wait, that error becomes an *UnarchivedError.
 func (c *Copy) AwaitArchive(ctx context.Context, judge func(*archived.Archive) error) (err error) {
 	c.Progress("comparing with the archive", "", 0, 0)
 	if err := c.CloseArchive(); err != nil {
@@ -21,8 +37,7 @@ func (c *Copy) AwaitArchive(ctx context.Context, judge func(*archived.Archive) e
 		return fmt.Errorf("after %s, %w. `kingbus status` shows whether the cluster follows a source", c.Wait, err)
 	}
 	if errors.Is(err, restore.ErrUnarchived) {
-		return fmt.Errorf("after %s, %w. They are errant transactions, or the archive is behind: "+
-			"`kingbus check` shows which. Copy another server, or give a longer --wait", c.Wait, err)
+		return &UnarchivedError{Waited: c.Wait, Err: err}
 	}
 	return err
 }

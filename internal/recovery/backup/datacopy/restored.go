@@ -1,7 +1,6 @@
 package datacopy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +25,10 @@ const restoredFile = "kingbus-restored.txt"
 // NoteRestored writes restoredFile.
 func NoteRestored(ctx context.Context, conn mysqlctl.Conn, dir string, o scratch.Owner) error {
 	st, err := instance.Need(ctx, conn, instance.GTIDs)
-	if err = cmp.Or(err, scratch.RemoveFiles(dir, restoredFile)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := scratch.RemoveFiles(dir, restoredFile); err != nil {
 		return err
 	}
 	return o.WriteFile(filepath.Join(dir, restoredFile), st.Executed.Line()+"\n")

@@ -39,7 +39,10 @@ func (c *Copy) Settle(ctx context.Context, s *scratch.Server) error {
 	var fit restore.Fit
 	err = c.AwaitArchive(ctx, func(a *archived.Archive) (err error) {
 		if fit, err = a.Fit(ctx, set, c.History); err == nil {
-			err = cmp.Or(checkWhole(ctx, a, c.UUID), c.CompareLast(ctx, a))
+			err = checkWhole(ctx, a, c.UUID)
+		}
+		if err == nil {
+			err = c.CompareLast(ctx, a)
 		}
 		if err == nil && c.UUID != "" {
 			_, err = c.JudgeCrash(ctx, a, instance.State{UUID: c.UUID}, a.Status())
@@ -129,7 +132,10 @@ func (c *Copy) examine(ctx context.Context, conn mysqlctl.Conn) (set gtid.Set, _
 		return set, err
 	}
 	c.Manifest.Server.Version, c.Manifest.Options = st.Version, c.Server.Options
-	if err = cmp.Or(judgeCopy(st, c.FromDir != ""), c.judgeEngines(st)); err != nil {
+	if err := judgeCopy(st, c.FromDir != ""); err != nil {
+		return set, err
+	}
+	if err := c.judgeEngines(st); err != nil {
 		return set, err
 	}
 	if len(st.Storage.Encrypted) > 0 && scratch.Keyring(c.Server.DataDir) == "" {

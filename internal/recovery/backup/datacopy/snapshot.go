@@ -88,12 +88,15 @@ func (f *Files) readSnapshot(dir string) error {
 	}
 	// Each table of another engine has such a file. A server with MyRocks needs its binlog even without such tables.
 	tables, err := fs.Glob(os.DirFS(dir), "*/*.sdi")
+	if err != nil {
+		return err
+	}
 	others := slices.ContainsFunc(tables, func(name string) bool {
 		return !strings.HasPrefix(name, "performance_schema/") && !strings.HasPrefix(name, "mysql/general_log_") &&
 			!strings.HasPrefix(name, "mysql/slow_log_")
 	})
 	f.innoDB = !version.IsMariaDB(f.Version) && !others && !hasRocksDB(dir)
-	return cmp.Or(err, f.findTables(dir))
+	return f.findTables(dir)
 }
 
 func hasRocksDB(dir string) bool {
@@ -143,7 +146,10 @@ func (c *Copy) recoverMySQL(ctx context.Context, f Files) (err error) {
 		cfg.Binlog = scratch.OwnBinlog
 		remove := func() error { return scratch.RemoveFiles(cfg.DataDir, scratch.OwnBinlog+".*") }
 		defer func() { err = errors.Join(err, remove()) }()
-		if err := cmp.Or(remove(), stripLog(ctx, log, cfg)); err != nil {
+		if err := remove(); err != nil {
+			return err
+		}
+		if err := stripLog(ctx, log, cfg); err != nil {
 			return err
 		}
 	}
@@ -318,13 +324,16 @@ func (c *Copy) judgeMariaDB(ctx context.Context, r recoveryLog, conn mysqlctl.Co
 	for xid, step := range steps {
 		switch step {
 		case scan.XACommit:
-			err = cmp.Or(err, conn.ExecAll(ctx, "SET sql_log_bin = 0", "XA COMMIT "+xid))
+			err = conn.ExecAll(ctx, "SET sql_log_bin = 0", "XA COMMIT "+xid)
 		case scan.XARollback:
-			err = cmp.Or(err, conn.ExecAll(ctx, "SET sql_log_bin = 0", "XA ROLLBACK "+xid))
+			err = conn.ExecAll(ctx, "SET sql_log_bin = 0", "XA ROLLBACK "+xid)
 		default:
 		}
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // passStatements adds the statements in the gaps to the GTIDs of a snapshot whose binlog has lost its end. A source

@@ -115,7 +115,7 @@ func planClone(ctx context.Context, a *archived.Archive, r Request, into *Into) 
 		Open: a.Lend, Progress: j.Progress, Warn: func(text string) { j.Clone.Say("WARNING: " + text) },
 	}
 	copied.Server = scratch.Config{Program: j.program, Owner: j.owner, TempDir: j.clone.file(cloneDir)}
-	if err = cmp.Or(copied.JudgeFiles(ctx, f), copied.CloseArchive()); err == nil {
+	if err = errors.Join(copied.JudgeFiles(ctx, f), copied.CloseArchive()); err == nil {
 		p, err = j.estimate(ctx)
 	}
 	if err == nil {
@@ -163,7 +163,7 @@ func (j *restoreJob) estimate(ctx context.Context) (p Plan, err error) {
 		fit, err = a.Fit(ctx, withUnlogged(ctx, a, logged, copied.History), copied.History)
 		return cmp.Or(copied.CompareLast(ctx, a), err)
 	})
-	if err = cmp.Or(err, copied.CloseArchive()); err != nil {
+	if err = errors.Join(err, copied.CloseArchive()); err != nil {
 		return p, err
 	}
 	m.GTIDs, m.History, m.Position, m.Committed = fit.Executed, fit.History, fit.Position, fit.Time
@@ -209,7 +209,10 @@ func (j *restoreJob) planFrom(ctx context.Context, m backups.Manifest) (p Plan, 
 		return p, fmt.Errorf("the snapshot is from after this moment: its last transaction is from %s. Use an older "+
 			"snapshot, or a later moment", m.Committed.UTC().Format(time.RFC3339Nano))
 	}
-	if err = cmp.Or(err, j.from.ReadBack(ctx, m.Position)); err != nil {
+	if err != nil {
+		return p, err
+	}
+	if err := j.from.ReadBack(ctx, m.Position); err != nil {
 		return p, err
 	}
 	p.describe(backups.Backup{Manifest: m})
@@ -237,7 +240,7 @@ func (j *restoreJob) restoreClone(ctx context.Context, p Plan) (_ *Restored, err
 	}
 	r := &Restored{data: t.file(cloneDir, cloneData), release: func() {}}
 	defer func() {
-		if err = cmp.Or(err, copied.CloseArchive()); err != nil {
+		if err = errors.Join(err, copied.CloseArchive()); err != nil {
 			err = errors.Join(j.advise(err), r.Close())
 		}
 	}()
@@ -245,7 +248,10 @@ func (j *restoreJob) restoreClone(ctx context.Context, p Plan) (_ *Restored, err
 	if err := copied.Recover(ctx, r.data, j.clone.files, old); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(moveFiles(r.data, old+"/", datacopy.MachineFiles...), j.owner.Take(old)); err != nil {
+	if err := moveFiles(r.data, old+"/", datacopy.MachineFiles...); err != nil {
+		return nil, err
+	}
+	if err := j.owner.Take(old); err != nil {
 		return nil, err
 	}
 	j.Progress("starting a scratch server", "", 0, 0)
@@ -297,17 +303,12 @@ func (p *Plan) doubtClone(why string) {
 // advise says in a refusal which snapshot to take instead.
 func (j *restoreJob) advise(err error) error {
 	purged := archived.IsPurged(err)
-	switch {
-	case errors.Is(err, restore.ErrUnarchived):
-		for cause := err; errors.Is(cause, restore.ErrUnarchived); cause = errors.Unwrap(cause) {
-			if cause.Error() != restore.ErrUnarchived.Error() { // this drops the advice for a backup
-				err = cause
-			}
-		}
+	switch late, waited := errors.AsType[*datacopy.UnarchivedError](err); {
+	case waited: // its own advice is for a backup
 		return fmt.Errorf("the snapshot has commits that kingbus never got, or has not archived yet (%w). Use a "+
 			"replica's snapshot, or an older one, and keep this one, which may have their last copy. If it is already "+
 			"of a replica, they may be errant transactions, which somebody has written there: use another server's "+
-			"snapshot. If the archive is only behind, give a longer --wait", err)
+			"snapshot. If the archive is only behind, give a longer --wait", late.Err)
 	case !purged && !errors.As(err, new(*restore.Refusal)):
 		return err
 	}
@@ -358,6 +359,11 @@ func (j *restoreJob) judgeClone(ctx context.Context, into *Into) (err error) {
 			return err
 		}
 	}
-	return cmp.Or(j.program.Opens(f.Version), datacopy.CheckConfined(j.RunAs, f.Version), inspectClone(j.Dir),
-		j.owner.Enters(filepath.Dir(j.Dir)))
+	if err := cmp.Or(j.program.Opens(f.Version), datacopy.CheckConfined(j.RunAs, f.Version)); err != nil {
+		return err
+	}
+	if err := inspectClone(j.Dir); err != nil {
+		return err
+	}
+	return j.owner.Enters(filepath.Dir(j.Dir))
 }

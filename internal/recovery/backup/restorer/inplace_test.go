@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/backup/datacopy"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/stream"
@@ -153,7 +154,7 @@ func TestEnclose(t *testing.T) {
 
 func TestAdviseSnapshot(t *testing.T) {
 	j := &restoreJob{from: &archived.Archive{}}
-	unarchived := fmt.Errorf("after 1s, %w. Copy another server", fmt.Errorf("%w: 0-1-5", restore.ErrUnarchived))
+	unarchived := errors.Join(&datacopy.UnarchivedError{Err: fmt.Errorf("%w: 0-1-5", restore.ErrUnarchived)})
 	purged := &restore.Refusal{Err: fmt.Errorf("after this backup: %w", stream.ErrPurged), Next: "use a newer backup"}
 	for want, err := range map[string]error{
 		"0-1-5). Use a replica's snapshot, or an older one":                  unarchived,

@@ -153,7 +153,10 @@ func (t *target) enclose(o scratch.Owner) error {
 		return err
 	}
 	data := t.file(cloneDir, cloneData)
-	if err := cmp.Or(os.MkdirAll(data, 0o700), os.Mkdir(t.file(cloneDir, cloneOld), 0o700)); err != nil {
+	if err := os.MkdirAll(data, 0o700); err != nil {
+		return err
+	}
+	if err := os.Mkdir(t.file(cloneDir, cloneOld), 0o700); err != nil {
 		return err
 	}
 	if err := o.Take(t.file(cloneDir)); err != nil {
@@ -168,7 +171,10 @@ func (t *target) enclose(o scratch.Owner) error {
 		if err := os.Rename(t.file(guard), filepath.Join(data, guard)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		if err := cmp.Or(os.Mkdir(t.file(guard), 0o700), t.lock.Sync()); err != nil {
+		if err := os.Mkdir(t.file(guard), 0o700); err != nil {
+			return err
+		}
+		if err := t.lock.Sync(); err != nil {
 			return err
 		}
 	}
