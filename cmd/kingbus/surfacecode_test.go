@@ -26,6 +26,7 @@ import (
 	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/setup/install"
 	"kingbus/internal/setup/prepare"
+	"kingbus/internal/setup/schedule"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/inspect"
 )
@@ -39,7 +40,7 @@ func ownJSON() map[string]any {
 		"archive probe":          binlogs.Probed{},
 		"backup create":          backups.Manifest{},
 		"backup list":            inspect.BackupList{},
-		"backup schedule":        binlogs.Scheduled{},
+		"backup schedule":        schedule.Result{},
 		"backup test":            binlogs.TestedBackups{},
 		"config check":           setup.CheckedConfig{},
 		"config docs":            []setup.SettingDoc{},

@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/raftlog/peer"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/storage/archive/store"
 )
 
 // Bundle is what all nodes of a cluster have in common. It has all their secrets.
@@ -120,7 +121,7 @@ func BundleOf(cfg *config.Config, getenv func(string) string) (Bundle, error) {
 			b.Settings[s.Key] = value
 		}
 	}
-	if ArchiveDir(cfg.Archive.URL) != "" { // the directory itself is not asked, because its mount may hang
+	if store.Dir(cfg.Archive.URL) != "" { // the directory itself is not asked, because its mount may hang
 		b.ArchiveGID = LocalGID()
 	}
 	b.Environment = BucketLogin(cfg.Archive.URL, getenv)
@@ -180,7 +181,7 @@ func (b Bundle) Warnings(free uint64) (out []string) {
 			out = append(out, "the setting "+key+" names a program, which is not copied: install it on this machine")
 		}
 	}
-	if dir := ArchiveDir(b.Settings["archive"]); dir != "" {
+	if dir := store.Dir(b.Settings["archive"]); dir != "" {
 		if _, err := os.Stat(dir); err != nil {
 			out = append(out, fmt.Sprintf("this machine lacks the archive's directory (%v): "+
 				"mount it, and restart the node", err))

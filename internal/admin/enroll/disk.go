@@ -3,13 +3,13 @@ package enroll
 import (
 	"fmt"
 	"io/fs"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
 
 	"kingbus/internal/base/machine"
+	"kingbus/internal/storage/archive/store"
 )
 
 // RetainSize returns the setting retain-size for a disk: half of its free bytes. The other half is for
@@ -21,19 +21,10 @@ func RetainSize(free uint64) string {
 	return fmt.Sprintf("%dMiB", max(free/2>>20, 1)) // 0 would keep everything
 }
 
-// ArchiveDir returns the directory of an archive, or "" if its address names none.
-func ArchiveDir(address string) string {
-	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "file" {
-		return ""
-	}
-	return u.Path
-}
-
 // ArchiveWarnings warns if the modes of an archive's directories do not let the service write. Only the
 // leader writes there, so a node that joins would notice that only after the loss of another one.
 func (m Machine) ArchiveWarnings(address string) []string {
-	top := ArchiveDir(address)
+	top := store.Dir(address)
 	if top == "" || m.Service == nil {
 		return nil
 	}

@@ -16,7 +16,6 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/check"
-	"kingbus/internal/admin/enroll"
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
@@ -125,7 +124,7 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 		})
 		r.cfg.Room = roomOf(cmd, p)
 		ctx, tempDir, release := guardRoom(ctx, r.cfg.Room, r.cfg.WorkDir, r.cfg.FromDir,
-			enroll.ArchiveDir(settings.URL))
+			store.Dir(settings.URL))
 		defer release()
 		r.tempDir = tempDir
 		m, err := r.run(ctx, settings)

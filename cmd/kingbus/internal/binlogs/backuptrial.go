@@ -1,21 +1,14 @@
 package binlogs
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
-	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/admin/enroll"
-	"kingbus/internal/base/machine"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/trust"
 	"kingbus/internal/mysql/dialer"
@@ -94,39 +87,4 @@ func (r *backupCreation) tryLogin(ctx context.Context, d *dialer.Dialer, s mysql
 		return fmt.Errorf("%s: %s lacks %s: run %s on a node", s.Name, s.User, lacks, prepare), nil
 	}
 	return nil, err
-}
-
-// tryService runs `kingbus backup create --dry-run` with the user, the settings and the environment of the service,
-// because root has other permissions, and may have another login for a bucket. doubt has its warnings.
-func (s *schedule) tryService(ctx context.Context) (doubt string, _ error) {
-	self, err := os.Executable()
-	settings, unread := os.ReadFile(scheduleSettings)
-	if err = cmp.Or(err, unread); err != nil {
-		return "", err
-	}
-	cmd := exec.CommandContext(ctx, self, "backup", "create", "--dry-run", fmt.Sprint("--and-compare=", s.compare))
-	cmd.Dir, cmd.Env = "/", []string{"PATH=" + os.Getenv("PATH"), "HOME=/nonexistent"}
-	values := map[string]string{}
-	for _, v := range machine.Variables(string(settings)) {
-		values[v.Name], cmd.Env = v.Value, append(cmd.Env, v.Name+"="+v.Value)
-	}
-	for _, word := range optionWord.FindAllString(values["CREATE_OPTIONS"], -1) {
-		cmd.Args = append(cmd.Args, strings.NewReplacer(`"`, "", `'`, "").Replace(word))
-	}
-	groups := slices.Clone(s.mysql.Groups)
-	if info, err := os.Stat(enroll.ArchiveDir(values["KINGBUS_ARCHIVE"])); err == nil { // as in the drop-in
-		owner, _ := info.Sys().(*syscall.Stat_t)
-		groups = append(groups, int(owner.Gid))
-	}
-	as := &syscall.Credential{Uid: uint32(s.mysql.UID), Gid: uint32(s.mysql.GID)}
-	for _, id := range groups {
-		as.Groups = append(as.Groups, uint32(id))
-	}
-	var said strings.Builder
-	cmd.SysProcAttr, cmd.Stderr = &syscall.SysProcAttr{Credential: as}, &said
-	if err := cmd.Run(); err != nil {
-		why := strings.TrimSpace(strings.TrimPrefix(said.String(), "kingbus: "))
-		return "", fmt.Errorf("the service would fail: %s", cmp.Or(why, err.Error()))
-	}
-	return said.String(), nil
 }

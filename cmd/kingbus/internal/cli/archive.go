@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"os"
 
-	"kingbus/internal/admin/enroll"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/inspect"
@@ -76,7 +75,7 @@ func CheckArchiveAddress(ctx context.Context, address string) error {
 		}
 		return nil, nil //nolint:nilnil // the store is not used
 	})
-	if dir := enroll.ArchiveDir(address); err == nil && dir != "" {
+	if dir := store.Dir(address); err == nil && dir != "" {
 		if _, err = os.Stat(dir); err != nil {
 			err = fmt.Errorf("%w: mount the directory on all nodes first", err)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kingbus/internal/base/machine"
 	"kingbus/internal/node/encryption"
 	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
@@ -55,7 +56,8 @@ func KeyToCreate(cmd *cobra.Command, p Process, dir string) (datakey.Identities,
 	if err != nil {
 		return nil, WithCode(ExitUsage, err)
 	}
-	if own, err := dataKeySettings(cmd, p, p.Settings); err == nil && Resolve(own.DataDir) == Resolve(dir) {
+	own, err := dataKeySettings(cmd, p, p.Settings)
+	if err == nil && machine.Resolve(own.DataDir) == machine.Resolve(dir) {
 		cfg = own
 	}
 	key, _, err := encryption.ReadKey(cmd.Context(), cfg.DataKey)

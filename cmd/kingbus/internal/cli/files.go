@@ -46,14 +46,3 @@ func WriteNew(name string, write func(io.Writer) error) (size int64, err error) 
 	}
 	return info.Size(), (vfs.OS{}).SyncDir(filepath.Dir(name))
 }
-
-// Resolve returns a path without symbolic links. Its end need not exist.
-func Resolve(path string) string {
-	if resolved, err := filepath.EvalSymlinks(path); err == nil {
-		return resolved
-	}
-	if parent := filepath.Dir(path); parent != path {
-		return filepath.Join(Resolve(parent), filepath.Base(path))
-	}
-	return path
-}

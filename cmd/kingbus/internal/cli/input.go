@@ -18,13 +18,6 @@ import (
 // BackupUser is the default name of the account that copies a server.
 const BackupUser = health.BackupUser
 
-// The files of the backup timer. The units, the playbook and the sites that were set up by hand all use these paths.
-const (
-	TimerDir      = "/etc/kingbus-backup"
-	TimerSettings = TimerDir + "/backup.env"
-	TimerPassword = TimerDir + "/backup.pw"
-)
-
 // ParseServer returns a copy of login for [NAME=]HOST[:PORT].
 func ParseServer(arg string, login mysqlctl.Server) (s mysqlctl.Server, err error) {
 	s = login

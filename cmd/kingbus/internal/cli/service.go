@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -13,6 +12,7 @@ import (
 	"kingbus/internal/base/input"
 	"kingbus/internal/base/machine"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/storage/archive/store"
 )
 
 // serviceAccount returns the account of the package's service, if that service reads the settings and this
@@ -42,23 +42,7 @@ func (s *Setup) CheckVisible(flag, dir string) error {
 	if unitOf(s.Machine) == "" {
 		return nil
 	}
-	return CheckVisible(flag, dir)
-}
-
-// CheckVisible refuses a directory that the units of the package would not see.
-func CheckVisible(flag, dir string) error {
-	return cmp.Or(checkVisible(flag, dir), checkVisible(flag, Resolve(dir)))
-}
-
-// checkVisible refuses a directory that ProtectHome or PrivateTmp hides. ReadWritePaths overrides neither.
-func checkVisible(flag, dir string) error {
-	for _, hidden := range []string{"/home", "/root", "/run/user", "/tmp", "/var/tmp"} {
-		if strings.HasPrefix(filepath.Clean(dir)+"/", hidden+"/") {
-			return UsageError("%s: systemd hides %s from the service: choose another directory, "+
-				"or bind-mount this one below /srv", flag, hidden)
-		}
-	}
-	return nil
+	return WithCode(ExitUsage, machine.CheckVisible(flag, dir))
 }
 
 // StartCommand returns the command with which an operator starts a node.
@@ -104,8 +88,8 @@ var systemDirectory = regexp.MustCompile(`^/(usr|etc|boot|efi)/`)
 // protects only the system's directories, and does not name the archive. postinstall.sh corrects older drop-ins.
 func writableDirectories(cfg *config.Config) []byte {
 	text := []byte("# Written by kingbus init or kingbus join.\n[Service]\n")
-	dirs, archive := []string{cfg.DataDir, filepath.Dir(cfg.TLS.Cert)}, enroll.ArchiveDir(cfg.Archive.URL)
-	if archive != "" && systemDirectory.MatchString(Resolve(archive)) {
+	dirs, archive := []string{cfg.DataDir, filepath.Dir(cfg.TLS.Cert)}, store.Dir(cfg.Archive.URL)
+	if archive != "" && systemDirectory.MatchString(machine.Resolve(archive)) {
 		dirs = append(dirs, archive)
 	}
 	for _, dir := range dirs {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/base/machine"
 	"kingbus/internal/settings/config"
 	"kingbus/test/kit/need"
 )
@@ -44,14 +45,14 @@ func TestHiddenFromService(t *testing.T) {
 	if err := os.Symlink("/usr", link); err != nil {
 		t.Fatal(err)
 	}
-	if got := Resolve(link + "/no/such"); got != "/usr/no/such" {
+	if got := machine.Resolve(link + "/no/such"); got != "/usr/no/such" {
 		t.Errorf("the link is resolved to %s", got)
 	}
 	for dir, hidden := range map[string]bool{
 		"/home/mysql/kingbus": true, "/root": true, "/tmp/archive": true, "/var/tmp/k": true, "/run/user/0/k": true,
 		"/var/lib/kingbus": false, "/homes/k": false, "/srv/tmp": false, "": false,
 	} {
-		if err := checkVisible("--data-dir", dir); (err != nil) != hidden {
+		if err := machine.CheckVisible("--data-dir", dir); (err != nil) != hidden {
 			t.Errorf("%q: %v", dir, err)
 		}
 	}

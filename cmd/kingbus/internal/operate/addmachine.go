@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/setup/prepare"
+	"kingbus/internal/setup/schedule"
 )
 
 // Each command of docs/add-machine.md prints the next one. This file has those that depend on the cluster. They are
@@ -33,7 +34,7 @@ func afterRemove(ctx context.Context, c *cli.Client, name string, removed fleet.
 				input.Shell(m.Name)+"`")
 		}
 	}
-	if settings, _ := os.ReadFile(cli.TimerSettings); strings.Contains(string(settings), "--from") {
+	if settings, _ := os.ReadFile(schedule.SettingsFile); strings.Contains(string(settings), "--from") {
 		lines = append(lines, "the backup timer has a fixed list of servers. To let it follow the cluster, run "+
 			"`kingbus backup schedule --replace from` on each machine that has one")
 	}
@@ -65,13 +66,13 @@ func AfterJoin(ctx context.Context, c *cli.Client, host string) (purpose, comman
 
 // afterPrepare returns the lines that give the machines of new replicas the timer that this machine has.
 func afterPrepare(ctx context.Context, plan *prepare.Plan) (text string) {
-	if _, err := os.Stat(cli.TimerPassword); err != nil {
+	if _, err := os.Stat(schedule.PasswordFile); err != nil {
 		return ""
 	}
 	for _, host := range plan.NewHosts() {
 		if !lookup.IsOwn(ctx, host) {
 			text += "\nNext: run `ssh " + cli.Printable(input.Shell(host)) +
-				" kingbus backup schedule --password-file - < " + cli.TimerPassword + "`."
+				" kingbus backup schedule --password-file - < " + schedule.PasswordFile + "`."
 		}
 	}
 	return text
@@ -79,10 +80,10 @@ func afterPrepare(ctx context.Context, plan *prepare.Plan) (text string) {
 
 // localTimer returns the password file of this machine's timer, or "" if no timer here uses cli.BackupUser.
 func localTimer() string {
-	settings, err := os.ReadFile(cli.TimerSettings)
+	settings, err := os.ReadFile(schedule.SettingsFile)
 	ownAccount := strings.Contains(string(settings), "--user") && !strings.Contains(string(settings), cli.BackupUser)
-	if _, missing := os.Stat(cli.TimerPassword); err != nil || missing != nil || ownAccount {
+	if _, missing := os.Stat(schedule.PasswordFile); err != nil || missing != nil || ownAccount {
 		return ""
 	}
-	return cli.TimerPassword
+	return schedule.PasswordFile
 }

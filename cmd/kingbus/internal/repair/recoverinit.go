@@ -25,6 +25,7 @@ import (
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/store"
 )
 
 // newMachine makes this machine the first node of a recovered cluster, with the steps of `kingbus init`.
@@ -127,7 +128,7 @@ func (r *recoverer) withInit(ctx context.Context, m *newMachine, url string) (er
 
 // reach checks that this process and the node can get at the archive.
 func (m *newMachine) reach(ctx context.Context, url string) error {
-	dir := enroll.ArchiveDir(url)
+	dir := store.Dir(url)
 	if err := cmp.Or(cli.CheckArchiveAddress(ctx, url), m.CheckVisible("--from-archive", dir)); err != nil {
 		return cli.WithCode(cli.ExitUsage, err)
 	}

@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/storage/archive/store"
 )
 
 // commonSettings are the flags of init that become settings of all nodes.
@@ -160,7 +161,7 @@ func (in *initializer) install(ctx context.Context) error {
 	if err != nil {
 		return cli.WithCode(cli.ExitUsage, err)
 	}
-	if err := in.CheckVisible("--archive", enroll.ArchiveDir(cfg.Archive.URL)); err != nil {
+	if err := in.CheckVisible("--archive", store.Dir(cfg.Archive.URL)); err != nil {
 		return err
 	}
 	if err := in.checkSource(ctx, cfg); err != nil {
@@ -178,7 +179,7 @@ func (in *initializer) install(ctx context.Context) error {
 	}
 	bundle.RetainSize = cfg.Variables.Retention.Bytes
 	in.Warn(bundle.Warnings(free)...)
-	if err := in.prepareArchive(ctx, enroll.ArchiveDir(cfg.Archive.URL)); err != nil {
+	if err := in.prepareArchive(ctx, store.Dir(cfg.Archive.URL)); err != nil {
 		return err
 	}
 	in.Warn(in.Machine.ArchiveWarnings(cfg.Archive.URL)...)

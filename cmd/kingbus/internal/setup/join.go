@@ -24,6 +24,7 @@ import (
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/storage/archive/store"
 )
 
 // joiner runs `kingbus join`.
@@ -164,7 +165,7 @@ func (j *joiner) followGroup(ctx context.Context, b enroll.Bundle) {
 			j.Warn(err.Error() + ". Then restart the node")
 			return
 		}
-		dir := enroll.ArchiveDir(b.Settings["archive"])
+		dir := store.Dir(b.Settings["archive"])
 		if err := enroll.CheckMounted(dir); err != nil && enroll.SharedGID(dir) != b.ArchiveGID {
 			j.Warn(err.Error() + ", and restart the node")
 			return

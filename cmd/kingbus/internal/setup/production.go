@@ -14,6 +14,7 @@ import (
 	"kingbus/internal/base/input"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/variable"
+	"kingbus/internal/storage/archive/store"
 )
 
 // allNetworks is the value of --primary-networks that admits everybody.
@@ -91,7 +92,7 @@ func (in *initializer) noteChosen(cfg *config.Config) {
 		return
 	}
 	texts := cfg.Texts()
-	if gid := enroll.SharedGID(enroll.ArchiveDir(cfg.Archive.URL)); gid != 0 {
+	if gid := enroll.SharedGID(store.Dir(cfg.Archive.URL)); gid != 0 {
 		texts["archive-gid"] = strconv.Itoa(gid)
 	}
 	in.chosen = map[string]string{}

@@ -375,3 +375,12 @@ func (f *folder) Clean(ctx context.Context, age time.Duration) error {
 	})
 	return f.explain(err)
 }
+
+// Dir returns the directory of an archive, or "" if its address names none.
+func Dir(address string) string {
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "file" {
+		return ""
+	}
+	return u.Path
+}
