@@ -78,16 +78,9 @@ func waitsAgain(ctx context.Context, r review) (bool, error) {
 	return st.SemiSync, err
 }
 
-// endEmergency also removes the marks. findEmergencies finds one that stays.
+// endEmergency also has the marks removed. findEmergencies finds one that stays.
 func endEmergency(ctx context.Context, r review) error {
-	for _, s := range r.seen.Managed() {
-		_ = r.m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
-			if err := r.m.fleet.Stream.CatchUp(ctx); err != nil { // the next emergency may have begun
-				return err
-			}
-			return c.SetEmergencyMark(ctx, false)
-		})
-	}
+	r.m.fleet.RemoveEmergencyMarks(ctx, r.seen.Managed())
 	r.m.marked.Store(true)
 	return r.m.fleet.Store.Replace(ctx, r.seen, roster.EmergencyKey, nil)
 }

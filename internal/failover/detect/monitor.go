@@ -65,9 +65,6 @@ type MonitorConfig struct {
 	ReportNow func()
 	// Watchdog opens the sessions with the source. direct is that of mysqlctl.Watchdog. Optional.
 	Watchdog func(context.Context, mysqlctl.Server) (w Watchdog, direct bool, err error)
-	// Archive and Voters are needed only with kingbus_source_syncs = innodb. Voters returns their number.
-	Archive Archive
-	Voters  func() int
 	// Every is the time between two looks at the link and the settings. Optional.
 	Every time.Duration
 }
@@ -145,14 +142,8 @@ func (m *Monitor) Run(ctx context.Context) error {
 	var pause sync.WaitGroup
 	defer pause.Wait()
 	pause.Go(func() { m.pause.countPause(ctx) })
-	for now := m.fleet.Now(); ; {
-		servers, err := now.Servers()
-		if err != nil || len(servers) > 0 {
-			break
-		}
-		if now, err = m.fleet.Store.Await(ctx, now.Revision); err != nil {
-			return nil //nolint:nilerr // closing, or failed
-		}
+	if !m.fleet.AwaitManaged(ctx) {
+		return nil
 	}
 	defer m.fleet.Close()
 	var group sync.WaitGroup
@@ -163,7 +154,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	group.Go(func() { m.resumeWatch(ctx) })
 	for _, work := range []func(context.Context){
 		m.keepGuarantee, m.noteDrained, m.findEmergencies, m.settleCauses, m.survey, m.watchCommits, m.replaceStalled,
-		m.keepSyncs, m.noteHeard, m.replaceShort,
+		m.noteHeard, m.replaceShort,
 	} {
 		group.Go(func() { fleet.WhileLeading(ctx, m.fleet.Stream, work) })
 	}
@@ -194,6 +185,18 @@ func (m *Monitor) update(uuid string, change func(*watchReport)) {
 	if changed {
 		m.cfg.ReportNow()
 	}
+}
+
+// NoteSyncs reports why a source must sync its binlog, or "" if it need not. Only the leader calls it.
+func (m *Monitor) NoteSyncs(uuid, why string) {
+	m.update(uuid, func(r *watchReport) { r.Syncs = roster.Clip(why) })
+}
+
+// ForgetSyncs ends that report, because this node no longer leads.
+func (m *Monitor) ForgetSyncs() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.own.Syncs = ""
 }
 
 // seen combines the reports of all nodes about a source.

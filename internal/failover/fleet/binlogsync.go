@@ -14,8 +14,8 @@ import (
 )
 
 // This file begins and ends the state of kingbus_source_syncs = innodb. roster.Relaxed.Own is its record. The record
-// comes before the statement, and ends after a rotation, so it covers each commit that was not synced. Package detect
-// decides when the state holds.
+// comes before the statement, and ends after a rotation, so it covers each commit that was not synced. Package
+// binlogsync decides when the state holds.
 
 // SkipBinlogSync lets the source skip the sync of its binlog, unless the settings have changed since a revision.
 func (y Syncs) SkipBinlogSync(ctx context.Context, source mysqlctl.Server, revision uint64) error {

@@ -68,6 +68,20 @@ func (f *Fleet) Close() { f.poller.pool.Close() }
 // Now returns the Roster that this node has applied last.
 func (f *Fleet) Now() *roster.Roster { return f.Store.Now() }
 
+// AwaitManaged waits until the cluster has a managed server, or an unreadable list of them. It returns false if ctx
+// ends or the node stops before that.
+func (f *Fleet) AwaitManaged(ctx context.Context) bool {
+	for now := f.Now(); ; {
+		servers, err := now.Servers()
+		if err != nil || len(servers) > 0 {
+			return true
+		}
+		if now, err = f.Store.Await(ctx, now.Revision); err != nil {
+			return false
+		}
+	}
+}
+
 // Rehearsal returns a Fleet that judges a failover while the source still writes.
 func (f *Fleet) Rehearsal() *Fleet {
 	rehearsal := *f

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"kingbus/internal/failover/binlogsync"
 	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -39,11 +40,17 @@ func (m *member) boot(ctx context.Context) {
 		Fleet: servers, Attempt: m.runner.cfg.Attempt,
 		Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,
 		FS: m.disk, Dir: "/", Watchdog: m.watchdog, Every: monitorEvery,
-		Archive: vault{m.w}, Voters: m.w.voters,
 	})
 	life, halt := context.WithCancel(ctx)
 	m.monitor, m.halt = monitor, halt
 	m.w.group.Go(func() { _ = monitor.Run(life) })
+	syncs := binlogsync.Keeper{
+		Fleet: servers, Monitor: monitor, Archive: vault{m.w}, Voters: m.w.voters, Log: m.runner.cfg.Log,
+	}
+	m.w.group.Go(func() {
+		defer servers.Close() // the monitor may have ended first
+		_ = syncs.Run(life)
+	})
 }
 
 // dialSteady connects the Monitor. It sends so many statements that lost answers would keep the
