@@ -313,7 +313,7 @@ type table struct {
 
 // note keeps an error that concerns only this table. It returns the others.
 func (t *table) note(err error) error {
-	if !errors.As(err, new(doubt)) {
+	if !errors.As(err, new(unverifiedError)) {
 		return err
 	}
 	t.doubt = cmp.Or(t.doubt, err.Error())

@@ -61,7 +61,7 @@ func (s *session) tableIDs(ctx context.Context) (map[lexer.TableName]uint64, err
 			"SELECT name, table_id FROM information_schema.innodb_sys_tables"
 	}
 	rows, err := s.rows(ctx, 2, sql)
-	if errors.As(err, new(doubt)) {
+	if errors.As(err, new(unverifiedError)) {
 		return nil, nil // without ids, each table counts as replaced
 	}
 	ids := make(map[lexer.TableName]uint64, len(rows))

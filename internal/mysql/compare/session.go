@@ -29,12 +29,12 @@ const (
 	statementLimit = 2 * time.Second
 )
 
-// doubt is an error that makes one table unverified. Any other error stops the comparison.
-type doubt struct{ error }
+// unverifiedError is an error that makes one table unverified. Any other error stops the comparison.
+type unverifiedError struct{ error }
 
-func (d doubt) Unwrap() error { return d.error }
+func (d unverifiedError) Unwrap() error { return d.error }
 
-func doubtf(format string, args ...any) error { return doubt{fmt.Errorf(format, args...)} }
+func doubtf(format string, args ...any) error { return unverifiedError{fmt.Errorf(format, args...)} }
 
 // session is the connection to one server.
 type session struct {
@@ -50,20 +50,20 @@ type session struct {
 	busy, latency time.Duration
 }
 
-// bounded gives up on a server that hangs.
-type bounded struct {
+// boundedConn gives up on a server that hangs.
+type boundedConn struct {
 	instance.Conn
 	limit time.Duration
 }
 
-func (b bounded) Query(ctx context.Context, sql string) (*wire.Result, error) {
+func (b boundedConn) Query(ctx context.Context, sql string) (*wire.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, b.limit, errors.New("the server does not answer"))
 	defer cancel()
 	return b.Conn.Query(ctx, sql)
 }
 
 func openSession(ctx context.Context, c instance.Conn, side int, wait time.Duration) (s *session, err error) {
-	s = &session{plain: bounded{c, max(wait, time.Minute)}, side: side, latency: statementLimit}
+	s = &session{plain: boundedConn{c, max(wait, time.Minute)}, side: side, latency: statementLimit}
 	s.unreadable = map[string]string{}
 	s.state, err = instance.Read(ctx, s.plain, instance.Settings|instance.Privileges|instance.Channels)
 	if err != nil {
@@ -146,7 +146,7 @@ func (r *run) both(f func(*session) error) error {
 	group.Go(func() { other = f(r.servers[replica]) })
 	err := f(r.servers[source])
 	group.Wait()
-	if other != nil && !errors.As(other, new(doubt)) {
+	if other != nil && !errors.As(other, new(unverifiedError)) {
 		return other
 	}
 	return cmp.Or(err, other)

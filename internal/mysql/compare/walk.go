@@ -228,7 +228,7 @@ func (s *session) hashes(
 		l.keys, strings.Join(hashes, ","), l.from, where, limit+1)
 	rows, err := s.rows(ctx, len(l.key)+len(hashes), query)
 	if len(rows) > limit {
-		return nil, nil, doubt{errTooManyRows}
+		return nil, nil, unverifiedError{errTooManyRows}
 	}
 	found = make(map[string]cells, len(rows))
 	for _, row := range rows {

@@ -90,9 +90,9 @@ func TestEncryptedQuit(t *testing.T) {
 	k := overTLS(emptyCertificate)
 	k.run(manual, "COMMIT")
 	k.exchange(slices.Concat(k.wrap(packet(1, 1)), encrypted(2)), nil)
-	before := k.inDoubt(moment{now: k.now})
+	before := k.inDoubt(drainTime{now: k.now})
 	k.response(encrypted(2), k.now)
-	if before || k.inDoubt(moment{now: k.now}) {
+	if before || k.inDoubt(drainTime{now: k.now}) {
 		t.Error("the client is in doubt")
 	}
 }

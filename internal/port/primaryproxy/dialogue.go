@@ -96,8 +96,8 @@ type schedule struct {
 	last time.Duration
 }
 
-// moment is a time in a drain.
-type moment struct {
+// drainTime is a time in a drain.
+type drainTime struct {
 	schedule
 	now, passed time.Duration // since the start of the connection, and of the drain
 	loggingIn   bool
@@ -109,7 +109,7 @@ func (d *dialogue) waiting() bool { return d.asked != none || d.running }
 // expects reports whether the driver has yet to restore autocommit after its COMMIT. A stalled driver looks like an
 // idle one that leaves autocommit off. So the COMMIT must be recent when the drain begins, and the drain itself never
 // changes the result.
-func (d *dialogue) expects(m moment) bool {
+func (d *dialogue) expects(m drainTime) bool {
 	if d.stage != finished || d.cleanUps == 0 || d.toggled == 0 || !d.manual {
 		return false
 	}
@@ -119,14 +119,14 @@ func (d *dialogue) expects(m moment) bool {
 
 // unsettled reports whether a COMMIT or its clean-up is open, so that a cut could look like its failure. A long
 // prepared read can have the length of COMMIT, so the leader judges an old request by the source's process list.
-func (d *dialogue) unsettled(m moment) bool {
+func (d *dialogue) unsettled(m drainTime) bool {
 	tidies := !d.waiting() && d.received < longResponse && m.now-d.silent < d.cleanUpTime(m)
 	return d.asked == ends && m.now-m.passed-d.endsAt < longestStall || d.expects(m) || tidies
 }
 
 // inDoubt reports whether a cut leaves the client unsure of the result of its work. A bare command changes no data,
 // and can be COM_QUIT.
-func (d *dialogue) inDoubt(m moment) bool {
+func (d *dialogue) inDoubt(m drainTime) bool {
 	return !m.loggingIn && d.asked != bare && (d.waiting() || d.expects(m) && !d.pinged)
 }
 
@@ -226,7 +226,7 @@ func (d *dialogue) cleansUp(k kind) bool {
 }
 
 // dueBefore reports whether the connection should be sealed, so that a request which has arrived does not pass.
-func (d *dialogue) dueBefore(k kind, m moment) bool {
+func (d *dialogue) dueBefore(k kind, m drainTime) bool {
 	if d.expects(m) && (k == toggles || k == bare) {
 		return false
 	}
@@ -237,7 +237,7 @@ func (d *dialogue) dueBefore(k kind, m moment) bool {
 }
 
 // cleanUpTime returns for how long a silence a clean-up may still come.
-func (d *dialogue) cleanUpTime(m moment) time.Duration {
+func (d *dialogue) cleanUpTime(m drainTime) time.Duration {
 	switch {
 	case m.passed >= m.last || !d.cleansUp(short):
 		return 0
@@ -248,7 +248,7 @@ func (d *dialogue) cleanUpTime(m moment) time.Duration {
 }
 
 // dueInSilence reports whether the connection should be sealed without waiting for its next request.
-func (d *dialogue) dueInSilence(m moment) bool {
+func (d *dialogue) dueInSilence(m drainTime) bool {
 	if d.expects(m) || d.reporting && m.now-m.passed-d.silent < reportTime {
 		return false
 	}
@@ -259,7 +259,7 @@ func (d *dialogue) dueInSilence(m moment) bool {
 	return m.now-d.silent >= patience && d.due(m)
 }
 
-func (d *dialogue) due(m moment) bool {
+func (d *dialogue) due(m drainTime) bool {
 	likelyOpen := d.stage == assumed && d.guesses <= maxGuesses && m.now-m.passed-d.assumedAt < assumeTime
 	if d.waiting() || m.passed < m.grace && (d.stage == begun || likelyOpen || m.loggingIn) {
 		return false

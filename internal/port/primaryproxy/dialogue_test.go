@@ -66,7 +66,7 @@ func (k *talk) run(statements ...string) {
 func (k *talk) patience() (passed time.Duration) {
 	s := pauseSchedule
 	for s.search = 0; passed < PauseTime; passed += 10 * time.Millisecond {
-		if k.dueInSilence(moment{schedule: s, now: k.now + passed, passed: passed}) {
+		if k.dueInSilence(drainTime{schedule: s, now: k.now + passed, passed: passed}) {
 			break
 		}
 	}
@@ -75,7 +75,7 @@ func (k *talk) patience() (passed time.Duration) {
 
 // passes reports whether a request passes when the grace of a switchover has ended.
 func (k *talk) passes(request []byte) bool {
-	return !k.dueBefore(k.kindOf(request), moment{schedule: pauseSchedule, now: k.now, passed: pauseSchedule.grace})
+	return !k.dueBefore(k.kindOf(request), drainTime{schedule: pauseSchedule, now: k.now, passed: pauseSchedule.grace})
 }
 
 const (
@@ -289,7 +289,7 @@ func TestLateCleanUp(t *testing.T) {
 	k, limit := overTLS(emptyCertificate), 5*time.Second
 	k.run(manual, "COMMIT")
 	for passed, want := range map[time.Duration]bool{limit - OrdinaryTime - 1: false, limit - OrdinaryTime: true} {
-		m := moment{schedule: stopSchedule(limit), now: k.now + passed, passed: passed}
+		m := drainTime{schedule: stopSchedule(limit), now: k.now + passed, passed: passed}
 		if k.dueBefore(short, m) != want || k.dueBefore(toggles, m) || k.dueInSilence(m) {
 			t.Errorf("after %v: want %t", passed, want)
 		}

@@ -16,9 +16,9 @@ const (
 	calmTime = 2 * time.Second
 )
 
-// opening holds new connections back while kingbus is about to make a restarted source writable. It asks the
+// openingCheck holds new connections back while kingbus is about to make a restarted source writable. It asks the
 // source only after a sign of a restart. It is safe for concurrent use.
-type opening struct {
+type openingCheck struct {
 	log   *slog.Logger
 	check func(ctx context.Context) (bool, error) // see Config.Opening
 	wake  notify.Signal
@@ -37,7 +37,7 @@ type round struct {
 }
 
 // suspect notes that the source may have restarted.
-func (o *opening) suspect() {
+func (o *openingCheck) suspect() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if time.Since(o.doubted) > calmTime && o.round == nil {
@@ -47,7 +47,7 @@ func (o *opening) suspect() {
 }
 
 // await returns when a new connection may go on. Its error is that of ctx, or of a source that is down.
-func (o *opening) await(ctx context.Context) error {
+func (o *openingCheck) await(ctx context.Context) error {
 	o.mu.Lock()
 	if o.doubt && o.round == nil {
 		o.round = &round{done: make(chan struct{})}
@@ -69,7 +69,7 @@ func (o *opening) await(ctx context.Context) error {
 }
 
 // run does the checks until ctx ends.
-func (o *opening) run(ctx context.Context) {
+func (o *openingCheck) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -85,7 +85,7 @@ func (o *opening) run(ctx context.Context) {
 }
 
 // ask checks the source once. It reports whether the round goes on.
-func (o *opening) ask(ctx context.Context) bool {
+func (o *openingCheck) ask(ctx context.Context) bool {
 	o.mu.Lock()
 	o.doubt = false
 	o.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 func TestOpening(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var closed, down atomic.Bool
-		o := &opening{log: slog.New(slog.DiscardHandler), wake: notify.NewSignal()}
+		o := &openingCheck{log: slog.New(slog.DiscardHandler), wake: notify.NewSignal()}
 		o.check = func(context.Context) (bool, error) {
 			if down.Load() {
 				return false, syscall.ECONNREFUSED

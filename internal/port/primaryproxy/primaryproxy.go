@@ -86,7 +86,7 @@ type route struct {
 	end     context.CancelFunc
 	dialer  dialer
 	logins  *logins
-	opening opening
+	opening openingCheck
 }
 
 // New returns a Forwarder without a target.
@@ -267,7 +267,7 @@ func (f *Forwarder) newRoute(target string) *route {
 	ctx, end := context.WithCancel(context.Background())
 	r := &route{ctx: ctx, end: end, dialer: dialer{address: target, route: f.cfg.Route}}
 	r.logins = newLogins(ctx, f.log, func(ctx context.Context) error { return f.cfg.Login(ctx, target) })
-	r.opening = opening{log: f.log, wake: notify.NewSignal(), doubt: true}
+	r.opening = openingCheck{log: f.log, wake: notify.NewSignal(), doubt: true}
 	r.opening.check = func(ctx context.Context) (bool, error) {
 		if f.cfg.Opening == nil {
 			return false, nil

@@ -35,7 +35,7 @@ func (c *connection) noteRequest(piece []byte) bool {
 		k = c.dialogue.kindOf(piece)
 	}
 	if c.drains.active() { // the pause of a fast client is too short for Forwarder.Await
-		c.sealIf(func(m moment) bool { return c.dialogue.dueBefore(k, m) })
+		c.sealIf(func(m drainTime) bool { return c.dialogue.dueBefore(k, m) })
 	}
 	if c.sealed.Load() {
 		return false
@@ -83,25 +83,25 @@ func (c *connection) sealIfSilent() {
 }
 
 // sealIf seals the connection if that is due in one of the drains. The caller holds mu.
-func (c *connection) sealIf(due func(moment) bool) {
+func (c *connection) sealIf(due func(drainTime) bool) {
 	for _, d := range [...]*drain{c.drains.paused.Load(), c.drains.stopping.Load()} {
 		if d == nil || c.sealed.Load() {
 			continue
 		}
-		if due(c.momentOf(d)) {
+		if due(c.timeIn(d)) {
 			c.seal()
 		}
 	}
 }
 
-func (c *connection) momentOf(d *drain) moment {
+func (c *connection) timeIn(d *drain) drainTime {
 	now := time.Now()
-	return moment{d.schedule, now.Sub(c.since), now.Sub(d.began), c.login.pending()}
+	return drainTime{d.schedule, now.Sub(c.since), now.Sub(d.began), c.login.pending()}
 }
 
 // now returns the present moment of a drain in progress, or else of one that begins now.
-func (c *connection) now() moment {
-	return c.momentOf(cmp.Or(c.drains.paused.Load(), c.drains.stopping.Load(), &drain{began: time.Now()}))
+func (c *connection) now() drainTime {
+	return c.timeIn(cmp.Or(c.drains.paused.Load(), c.drains.stopping.Load(), &drain{began: time.Now()}))
 }
 
 // unsettled reports whether a COMMIT or its clean-up is open. If not, it seals the connection on request.
@@ -119,7 +119,7 @@ func (c *connection) unsettled(orSeal bool) bool {
 func (c *connection) owesCleanUp() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.dialogue.toggled >= sureToggles && c.dialogue.expects(moment{now: time.Since(c.since)})
+	return c.dialogue.toggled >= sureToggles && c.dialogue.expects(drainTime{now: time.Since(c.since)})
 }
 
 // seal ends the requests of a connection. The caller holds mu.

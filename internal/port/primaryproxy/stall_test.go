@@ -26,7 +26,7 @@ func (d driver) simulate(t *testing.T, random *rand.Rand, s schedule, limit, sta
 	within := func(d time.Duration) time.Duration { return time.Duration(random.Int64N(int64(d))) }
 	began := k.now + 20*time.Millisecond + within(100*time.Millisecond)
 	stalls, bySource := began-20*time.Millisecond+within(30*time.Millisecond), random.IntN(2) == 0
-	at := func() moment { return moment{schedule: s, now: k.now, passed: k.now - began} }
+	at := func() drainTime { return drainTime{schedule: s, now: k.now, passed: k.now - began} }
 	// pass lets time go by, and reports whether the connection goes on.
 	pass := func(length time.Duration, source bool) bool {
 		for end := k.now + length; k.now < end; k.now += tick {
@@ -81,7 +81,7 @@ func TestLongPreparedRead(t *testing.T) {
 	k := overTLS(emptyCertificate)
 	k.attributes, k.endsAt = true, k.now
 	k.exchange(k.wrap(packet(0x17, 11)), nil)
-	if !k.unsettled(moment{now: k.now}) || k.unsettled(moment{now: k.now + longestStall}) {
+	if !k.unsettled(drainTime{now: k.now}) || k.unsettled(drainTime{now: k.now + longestStall}) {
 		t.Error("only a recent request may count as an open COMMIT")
 	}
 }
@@ -142,7 +142,7 @@ func TestJobWithoutAutocommit(t *testing.T) {
 		k.run(manual, autocommit, manual, shortUpdate, "COMMIT")
 		k.now += 5 * time.Second
 		k.run(c.late...)
-		if got := k.expects(moment{now: k.now + time.Second}); got != c.expects {
+		if got := k.expects(drainTime{now: k.now + time.Second}); got != c.expects {
 			t.Errorf("after %q, the port expects a clean-up: %t", c.late, got)
 		}
 	}

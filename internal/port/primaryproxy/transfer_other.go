@@ -22,16 +22,16 @@ func (spares) close() {}
 
 // transfer copies data until from ends. It leaves both connections open.
 func (spares) transfer(to, from *net.TCPConn, f flow) error {
-	_, err := io.Copy(admitted{to, f}, from)
+	_, err := io.Copy(admittingWriter{to, f}, from)
 	return err
 }
 
-type admitted struct {
+type admittingWriter struct {
 	to   io.Writer
 	flow flow
 }
 
-func (a admitted) Write(b []byte) (int, error) {
+func (a admittingWriter) Write(b []byte) (int, error) {
 	defer a.flow.sent()
 	if err := a.flow.admit(b); errors.Is(err, errSkip) {
 		return len(b), nil

@@ -20,7 +20,7 @@ const patience = 5 * time.Minute
 
 func (p *plan) apply(ctx context.Context) error {
 	// The handover protects a restart of the source, but must not move its role in the second step.
-	handoverLast := p.inSecondStep(p.in(startFile)) || !p.standing.managed()
+	handoverLast := p.inSecondStep(p.in(startFile)) || !p.inCluster.managed()
 	for _, step := range []struct {
 		applies bool
 		what    string
@@ -29,7 +29,7 @@ func (p *plan) apply(ctx context.Context) error {
 		{true, "", func(context.Context) error { return p.write(p.keys) }},
 		{true, "", p.tellCertificate},
 		{p.announces, announceAction, func(ctx context.Context) error {
-			return p.Cluster.AnnounceKey(ctx, p.standing.listed.Name, p.certificate.fingerprint)
+			return p.Cluster.AnnounceKey(ctx, p.inCluster.listed.Name, p.certificate.fingerprint)
 		}},
 		{true, "", p.writeOptions},
 		{p.socketUnit, p.socketAction(), systemctl("disable", "--now", p.Unit+".socket")},
@@ -86,7 +86,7 @@ func (p *plan) writeOptions(ctx context.Context) error {
 		}
 	}
 	for _, f := range p.options {
-		if err == nil && p.copying.converts() && isCopy(f.Path) { // a newer file would ask for a restart
+		if err == nil && p.sourceOptions.converts() && isCopy(f.Path) { // a newer file would ask for a restart
 			err = os.Chtimes(f.Path, time.Time{}, p.copyTime)
 		} else if err == nil && slices.Contains(p.shortened, f.Path) && !p.fresh[f.Path] {
 			err = os.Chtimes(f.Path, time.Time{}, p.started)
@@ -171,14 +171,14 @@ func (p *plan) restartServer(ctx context.Context) error {
 	}
 	p.out.ServerRestart = RestartDone
 	_ = p.saveRollback() // a file that stays is older than this start
-	wasSource, guarded := p.standing.source, p.whyNotGuarded() == ""
+	wasSource, guarded := p.inCluster.source, p.whyNotGuarded() == ""
 	err := await(whole, time.Minute, p.resume)
 	// After a failed second step, the server no longer waits for kingbus.
 	if err == nil && p.waits && guarded && (failed == nil || !p.inSecondStep(p.in(startFile))) {
 		err = await(ctx, patience, p.hasRole)
 	}
-	if err == nil && wasSource && !p.standing.source {
-		p.Say("the server has handed over: the source is now " + p.standing.Source)
+	if err == nil && wasSource && !p.inCluster.source {
+		p.Say("the server has handed over: the source is now " + p.inCluster.Source)
 	}
 	return errors.Join(failed, err)
 }
@@ -217,7 +217,7 @@ func (p *plan) hasRole(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case !p.state.ReadOnly && state.ReadOnly && (p.standing.source || p.Cluster == nil):
+	case !p.state.ReadOnly && state.ReadOnly && (p.inCluster.source || p.Cluster == nil):
 		return errors.New("kingbus has not made the source writable after its restart: see `kingbus status`")
 	case replicates && state.ReadOnly && (!state.Replicating || p.now.MariaDB && state.SemiSync):
 		return errors.New("the replica does not replicate after its restart: see `kingbus server list`")

@@ -49,8 +49,8 @@ func (p *plan) planCA() {
 	if p.files[file.Path].Text != p.ca.PEM {
 		p.add(&p.keys, machine.File{Path: file.Path, Text: p.ca.PEM, Mode: 0o644}, p.ca.PEM)
 	}
-	told := p.ca.Files.Of(p.standing.listed.Name, file.Server)
-	if told.Path != file.Path || told.CA != file.CA || told.Clients != file.Clients {
+	recorded := p.ca.Files.Of(p.inCluster.listed.Name, file.Server)
+	if recorded.Path != file.Path || recorded.CA != file.CA || recorded.Clients != file.Clients {
 		p.caFile = file
 		p.out.Actions = append(p.out.Actions, tellCAAction)
 	}

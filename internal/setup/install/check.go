@@ -19,13 +19,13 @@ import (
 
 // check returns all obstacles.
 func (p *plan) check(ctx context.Context) error {
-	future, err := p.now.Server.Options(ctx, p.future)
+	nextOptions, err := p.now.Server.Options(ctx, p.plannedFiles)
 	if err != nil {
 		return err
 	}
-	p.refuseOverrides(future)
+	p.refuseOverrides(nextOptions)
 	if p.restartsServer() {
-		p.refuseRestart(future)
+		p.refuseRestart(nextOptions)
 	}
 	if p.restartsNode() && p.obstacles == nil {
 		return p.nodeCanStop(ctx)
@@ -54,12 +54,12 @@ func (p *plan) ourOptions(o *service.Options) (ours []service.Option) {
 
 // refuseOverrides refuses the lines that override what kingbus needs. The operator may override the source's options,
 // and our tuning.
-func (p *plan) refuseOverrides(future *service.Options) {
-	for _, ours := range p.ourOptions(future) {
-		last, _ := future.Last(ours.Variable)
+func (p *plan) refuseOverrides(nextOptions *service.Options) {
+	for _, ours := range p.ourOptions(nextOptions) {
+		last, _ := nextOptions.Last(ours.Variable)
 		// At MariaDB, a certificate turns TLS on, and a later skip_ssl turns it off again.
-		if ssl, set := future.Last("ssl"); ours.Variable == "ssl_cert" && set && !future.On("ssl") &&
-			slices.Index(future.All, ssl) > slices.Index(future.All, ours) {
+		if ssl, set := nextOptions.Last("ssl"); ours.Variable == "ssl_cert" && set && !nextOptions.On("ssl") &&
+			slices.Index(nextOptions.All, ssl) > slices.Index(nextOptions.All, ours) {
 			last = ssl
 		}
 		replaced := last.Variable == ours.Variable && slices.Contains(tuning, ours.Variable)
@@ -75,8 +75,8 @@ func (p *plan) refuseOverrides(future *service.Options) {
 	for path := range p.files {
 		reads := func(o service.Option) bool { return o.File == path }
 		lines, _ := optionfile.Parse(path, p.files[path].Text)
-		switch _, planned := p.future[path]; {
-		case planned || lines == nil || slices.ContainsFunc(future.All, reads):
+		switch _, planned := p.plannedFiles[path]; {
+		case planned || lines == nil || slices.ContainsFunc(nextOptions.All, reads):
 		case filepath.Base(path) == includedFile:
 			p.refuse("the server does not read %s: %s", path, includeAdvice(path))
 		case filepath.Ext(path) == ".cnf" && (hasOurName(path) || isCopy(path)):
@@ -88,7 +88,7 @@ func (p *plan) refuseOverrides(future *service.Options) {
 // needsRestart reports whether the running server lacks something that it gets only at a start.
 func (p *plan) needsRestart() bool {
 	unread := slices.DeleteFunc(slices.Clone(p.options), func(f machine.File) bool {
-		return p.copying.converts() && isCopy(f.Path) || slices.Contains(p.shortened, f.Path)
+		return p.sourceOptions.converts() && isCopy(f.Path) || slices.Contains(p.shortened, f.Path)
 	})
 	for path, f := range p.files {
 		if p.fresh[path] {
@@ -118,7 +118,7 @@ func (p *plan) needsRestart() bool {
 
 // whyNotGuarded returns why nobody would give the server its role after a start, or "".
 func (p *plan) whyNotGuarded() string {
-	s := p.standing
+	s := p.inCluster
 	switch code := s.SemiSync.Code; {
 	case p.Cluster == nil && p.Followed:
 	case p.Cluster == nil:
@@ -136,11 +136,11 @@ func (p *plan) whyNotGuarded() string {
 }
 
 // refuseRestart refuses a restart after which applications would wait, or that would cause a failover.
-func (p *plan) refuseRestart(future *service.Options) {
+func (p *plan) refuseRestart(nextOptions *service.Options) {
 	const refusal = "the server must not restart now, because "
-	s, start := p.standing, p.in(startFile)
-	options := future
-	if !p.waits { // future also has the settings that still wait for the second step
+	s, start := p.inCluster, p.in(startFile)
+	options := nextOptions
+	if !p.waits { // nextOptions also has the settings that still wait for the second step
 		options = p.now
 	}
 	closes := !p.state.ReadOnly && (options.On("read_only") || options.On("super_read_only"))
@@ -165,7 +165,7 @@ func (p *plan) refuseRestart(future *service.Options) {
 // inSecondStep reports whether a MariaDB still runs without the settings in its start file. kingbus does not replace
 // such a source, because it could start writable.
 func (p *plan) inSecondStep(start string) bool {
-	_, planned := p.future[start]
+	_, planned := p.plannedFiles[start]
 	return planned || p.fresh[start]
 }
 
@@ -190,7 +190,7 @@ func (p *plan) next() string {
 
 func (p *plan) nextForServer() string {
 	switch {
-	case p.BeforeCopy && !p.noData && (p.now.MariaDB || p.copying.given.Text != ""):
+	case p.BeforeCopy && !p.noData && (p.now.MariaDB || p.sourceOptions.given.Text != ""):
 		return fmt.Sprintf("stop %s, move the files in %s aside, and run %s --before-copy`", p.Unit,
 			p.now.Get("datadir"), again)
 	case p.BeforeCopy:
@@ -201,7 +201,7 @@ func (p *plan) nextForServer() string {
 	case p.out.Pending:
 		return p.whyNotGuarded() + ". Then run " + again + " --restart` again, which makes the server wait for " +
 			"kingbus after each start"
-	case !p.standing.managed() && !p.Followed:
+	case !p.inCluster.managed() && !p.Followed:
 		return "when each database machine has had this command, run `kingbus server prepare` on a node"
 	}
 	return "this machine is complete. When all servers are prepared, run `kingbus check --alike`"

@@ -31,8 +31,8 @@ const (
 	lastHeader = "# These options of the source override lines of your own option files. Remove one of each pair.\n"
 )
 
-// copying is what look has found out about the source's options.
-type copying struct {
+// sourceOptions is what look has found out about the source's options.
+type sourceOptions struct {
 	// given has those of Config.Options, or of heldFile. Without them, fit converts the present copy.
 	given portable.Checked
 	// fit is nil if the copy stays as it is. lines has the texts of its lines.
@@ -71,7 +71,7 @@ func (f *facts) findHead() string {
 
 // lookAtCopy checks the given options, and lets the binary compare them, or the present copy, with the other files.
 func (f *facts) lookAtCopy(ctx context.Context, r portable.Replica) (err error) {
-	c := &f.copying
+	c := &f.sourceOptions
 	c.head, c.lines = f.findHead(), map[service.Option]string{}
 	text := f.Options
 	if text == "" && f.BeforeCopy {
@@ -120,10 +120,10 @@ func (f *facts) lookAtCopy(ctx context.Context, r portable.Replica) (err error) 
 }
 
 // converts reports whether the run only moves the lines of the present copy, so that no value changes.
-func (c copying) converts() bool { return c.fit != nil && c.given.Text == "" }
+func (c sourceOptions) converts() bool { return c.fit != nil && c.given.Text == "" }
 
 // text returns a file with some of the copied lines, and the same without secrets.
-func (c copying) text(header string, options []service.Option) (text, shown string) {
+func (c sourceOptions) text(header string, options []service.Option) (text, shown string) {
 	text = header + "[mysqld]\n"
 	shown = text
 	for _, o := range options {
@@ -139,7 +139,7 @@ func (c copying) text(header string, options []service.Option) (text, shown stri
 
 // planCopy holds the source's options back while the data that they do not fit is still there.
 func (p *plan) planCopy() {
-	c := p.copying
+	c := p.sourceOptions
 	if c.fit == nil || !p.acceptsCopy() {
 		return
 	}
@@ -157,7 +157,7 @@ func (p *plan) planCopy() {
 	var obsolete []string
 	for _, other := range slices.Sorted(maps.Keys(p.files)) {
 		if isCopy(other) && !kept[other] {
-			obsolete, p.future[other] = append(obsolete, other), ""
+			obsolete, p.plannedFiles[other] = append(obsolete, other), ""
 		}
 	}
 	held := p.in(heldFile)
@@ -188,9 +188,9 @@ func (p *plan) private(path, text string) machine.File {
 
 // putCopy also writes an equal file again, if only its time can tell a later run that the server needs a restart.
 func (p *plan) putCopy(path, header string, options []service.Option) {
-	text, shown := p.copying.text(header, options)
-	p.future[path] = text
-	if p.files[path].Text != text || p.copying.stale && !p.fresh[path] {
+	text, shown := p.sourceOptions.text(header, options)
+	p.plannedFiles[path] = text
+	if p.files[path].Text != text || p.sourceOptions.stale && !p.fresh[path] {
 		p.add(&p.options, p.private(path, text), shown)
 	}
 }
@@ -198,11 +198,11 @@ func (p *plan) putCopy(path, header string, options []service.Option) {
 // planEdits makes the only changes to the operator's files: it disables the distribution's lines that contradict the
 // source, and includes the copy.
 func (p *plan) planEdits(includes bool) {
-	shown, c := map[string]string{}, p.copying
+	shown, c := map[string]string{}, p.sourceOptions
 	edit := func(path, what string, change func(lines []string)) {
-		lines := strings.Split(cmp.Or(p.future[path], p.files[path].Text), "\n")
+		lines := strings.Split(cmp.Or(p.plannedFiles[path], p.files[path].Text), "\n")
 		change(lines)
-		p.future[path], shown[path] = strings.Join(lines, "\n"), shown[path]+what+"\n"
+		p.plannedFiles[path], shown[path] = strings.Join(lines, "\n"), shown[path]+what+"\n"
 	}
 	for _, o := range c.fit.Disabled {
 		edit(o.File, "# "+o.Place()+" becomes a comment, because the source has "+c.fit.Wants(o.Variable),
@@ -214,14 +214,14 @@ func (p *plan) planEdits(includes bool) {
 	}
 	for _, path := range slices.Sorted(maps.Keys(shown)) {
 		f := p.files[path]
-		f.Text = p.future[path]
+		f.Text = p.plannedFiles[path]
 		p.add(&p.options, f, shown[path])
 	}
 }
 
 // acceptsCopy names each line that contradicts the source. A conversion leaves such a line without effect, as it was.
 func (p *plan) acceptsCopy() bool {
-	c, last := p.copying, p.in(lastFile)
+	c, last := p.sourceOptions, p.in(lastFile)
 	if c.converts() {
 		for _, conflict := range c.fit.Conflicts {
 			p.warn("%s has no effect, because %s sets %s: remove one of the two lines, and repeat the command. "+

@@ -44,8 +44,8 @@ type plan struct {
 	obsolete                          []string
 	// shortened are the files that only lose lines to tuningFile, so that the running server has all that remains.
 	shortened []string
-	// future has the option files as they will be after the last step, by their paths.
-	future map[string]string
+	// plannedFiles has the option files as they will be after the last step, by their paths.
+	plannedFiles map[string]string
 	// waits means that the server has, or gets in this run, the settings with which it waits for kingbus.
 	waits                                bool
 	announces, setsRelay, startsHandover bool
@@ -57,7 +57,7 @@ type plan struct {
 func randomID() uint32 { return 100_000 + rand.Uint32N(math.MaxInt32-100_000) }
 
 func decide(f facts) *plan {
-	p := &plan{facts: f, future: map[string]string{}, out: Result{
+	p := &plan{facts: f, plannedFiles: map[string]string{}, out: Result{
 		Unit:          f.Unit,
 		MariaDB:       f.now.MariaDB,
 		IncludeDir:    f.dir,
@@ -66,7 +66,7 @@ func decide(f facts) *plan {
 		NodeRestart:   RestartNone,
 		Files:         []File{},
 		Actions:       []string{},
-		Warnings:      append([]string{}, f.copying.given.Warnings...),
+		Warnings:      append([]string{}, f.sourceOptions.given.Warnings...),
 	}}
 	p.refuseServer()
 	p.planMain()
@@ -103,7 +103,7 @@ func (p *plan) refuseServer() {
 		p.refuse("the server shares its option files with others (--defaults-group-suffix), so the files of kingbus " +
 			"would change them all: see docs/prepare.md#limits")
 	}
-	if p.BeforeCopy && p.standing.source {
+	if p.BeforeCopy && p.inCluster.source {
 		p.refuse("the server is the source, so no copy may replace it: leave out --before-copy")
 	}
 	for _, path := range p.now.Ignored {
@@ -114,7 +114,7 @@ func (p *plan) refuseServer() {
 // planMain writes all lines for a new server. A server with an earlier set-up gets only what no file sets.
 func (p *plan) planMain() {
 	// prepare may manage a MariaDB before that has any of its lines.
-	byHand := p.standing.managed() && (!p.now.MariaDB || p.now.On("rpl_semi_sync_master_enabled"))
+	byHand := p.inCluster.managed() && (!p.now.MariaDB || p.now.On("rpl_semi_sync_master_enabled"))
 	isNew := !p.has(p.in(mainFile)) && !byHand && (!p.now.MariaDB || p.lacksStart() != nil)
 	lines := p.networkLines()
 	if p.now.MariaDB {
@@ -132,8 +132,8 @@ func (p *plan) planMain() {
 		path = p.in(fmt.Sprintf(addedFile, strings.TrimSuffix(fmt.Sprint("-", n), "-1")))
 	}
 	if lines != nil {
-		p.future[path] = optionText(lines)
-		p.add(&p.options, machine.File{Path: path, Text: p.future[path], Mode: 0o644}, p.future[path])
+		p.plannedFiles[path] = optionText(lines)
+		p.add(&p.options, machine.File{Path: path, Text: p.plannedFiles[path], Mode: 0o644}, p.plannedFiles[path])
 	}
 }
 
@@ -143,7 +143,7 @@ func optionText(lines []string) string {
 
 // networkLines opens the server to the other machines, which needs the operator's consent.
 func (p *plan) networkLines() []string {
-	if p.now.On("skip_networking") && !p.standing.managed() {
+	if p.now.On("skip_networking") && !p.inCluster.managed() {
 		closed, _ := p.now.Last("skip_networking")
 		p.refuse("%s turns skip_networking on, so other machines cannot reach the server. Check its accounts and "+
 			"your firewall, remove that option, and restart the server", closed.Place())
@@ -151,7 +151,7 @@ func (p *plan) networkLines() []string {
 	bound, _ := p.now.Last("bind_address")
 	switch {
 	case isRemote(bound.Setting) || p.isOurs(bound):
-	case p.standing.managed() && !p.socketUnit: // the nodes reach it in some other way
+	case p.inCluster.managed() && !p.socketUnit: // the nodes reach it in some other way
 	case p.BindAddress != "":
 		return []string{"bind_address = " + p.BindAddress}
 	default:
@@ -186,11 +186,11 @@ func (p *plan) mariaLines(isNew bool) (lines []string) {
 		lines = append(lines, "log_bin = "+filepath.Base(cmp.Or(p.running("log_bin_basename"), "binlog")))
 	}
 	id, _ := p.now.Last("server_id")
-	if (p.BeforeCopy || p.isRestored()) && !p.isOurs(id) && !p.standing.managed() {
+	if (p.BeforeCopy || p.isRestored()) && !p.isOurs(id) && !p.inCluster.managed() {
 		lines = append(lines, fmt.Sprint("server_id = ", p.serverID))
 	}
 	_, hasThreads := p.now.Last("slave_parallel_threads") // the first run before a copy may not know the domains
-	if !hasThreads && (isNew || p.BeforeCopy && !p.standing.managed()) && p.mayApplyInParallel() {
+	if !hasThreads && (isNew || p.BeforeCopy && !p.inCluster.managed()) && p.mayApplyInParallel() {
 		lines = append(lines, "slave_parallel_threads = 16")
 	}
 	// A replica may have got read_only by SET GLOBAL, and must not lose it at its first restart.
@@ -215,7 +215,7 @@ func (p *plan) mariaLines(isNew bool) (lines []string) {
 func (p *plan) isRestored() bool {
 	_, set := p.now.Last("log_bin")
 	lacksBinlog := p.running("log_bin") == "OFF" || p.state == nil && !set
-	return p.standing.source && !p.standing.Executed.IsEmpty() && lacksBinlog
+	return p.inCluster.source && !p.inCluster.Executed.IsEmpty() && lacksBinlog
 }
 
 // warnUnless warns if an earlier set-up has chosen a different value from that of a line.
@@ -233,8 +233,8 @@ func (p *plan) warnUnless(line string) {
 // mayApplyInParallel is false with several GTID domains, because the threads keep no order between them. It is
 // also false while the domains are unknown.
 func (p *plan) mayApplyInParallel() bool {
-	known := p.standing.Connected || p.state != nil && !p.BeforeCopy
-	several := len(p.standing.Executed.Position().All()) > 1 ||
+	known := p.inCluster.Connected || p.state != nil && !p.BeforeCopy
+	several := len(p.inCluster.Executed.Position().All()) > 1 ||
 		!p.BeforeCopy && strings.Contains(p.running("gtid_current_pos"), ",")
 	value := func(name string) string { return cmp.Or(p.running(name), p.now.Get(name)) }
 	return known && !several && value("slave_parallel_threads") == "0" && value("slave_transaction_retries") != "0"
@@ -299,7 +299,7 @@ func (p *plan) planStart() {
 	if text == "" || unedited && p.state != nil || p.BeforeCopy && p.waits {
 		text = startText(p.leaderMayStart())
 	}
-	p.future[start] = text
+	p.plannedFiles[start] = text
 	switch {
 	case p.waits:
 		p.add(&p.options, machine.File{Path: start, Text: text, Mode: 0o644}, text)
@@ -332,7 +332,7 @@ func (p *plan) judgeStart() {
 			p.warnUnless(line)
 		}
 	}
-	if p.Cluster != nil && p.standing.Source == "" && p.state != nil && p.state.SemiSync && !p.BeforeCopy {
+	if p.Cluster != nil && p.inCluster.Source == "" && p.state != nil && p.state.SemiSync && !p.BeforeCopy {
 		p.warn("the server waits for kingbus, but the cluster has no source: run `kingbus server prepare`. To let " +
 			"it commit before that, run SET GLOBAL rpl_semi_sync_master_enabled = OFF, and on the source also " +
 			"SET GLOBAL read_only = OFF")
@@ -357,8 +357,8 @@ func (p *plan) planHandover() {
 		if p.Node.Instance != "" {
 			text, arguments = text+"After="+p.Node.unit()+".service\n", " --instance "+p.Node.Instance
 		}
-		if p.standing.named {
-			arguments += " " + p.standing.listed.Name
+		if p.inCluster.named {
+			arguments += " " + p.inCluster.listed.Name
 		}
 		if arguments != "" && !p.has(p.argumentsPath()) {
 			own := fmt.Sprintf("%s[Service]\nEnvironment=%q\n", header, "ARGUMENTS="+arguments[1:])
@@ -407,7 +407,7 @@ func (p *plan) planActions() {
 	if p.state != nil && !p.BeforeCopy && p.needsRestart() {
 		p.out.ServerRestart = RestartNeeded
 	}
-	known := p.standing.managed() || p.standing.source
+	known := p.inCluster.managed() || p.inCluster.source
 	p.announces = act(known && p.certificate.fingerprint != "" && p.running("ssl_cert") == "" &&
 		(p.lacksCertificate() || p.out.ServerRestart == RestartNeeded && p.RestartServer), announceAction)
 	if p.lacksCertificate() && p.Cluster == nil && p.Followed {
@@ -442,4 +442,4 @@ func (p *plan) restartsNode() bool {
 
 // needsEachVoter means that no wait would allow the restart of a node, as after a recovery. The rest of the run
 // must not fail for that.
-func (p *plan) needsEachVoter() bool { return p.standing.Voters == 1 || p.standing.Voters == 2 }
+func (p *plan) needsEachVoter() bool { return p.inCluster.Voters == 1 || p.inCluster.Voters == 2 }

@@ -105,11 +105,11 @@ func decided(t *testing.T, maria bool, given files, changes ...change) string {
 		c(&f)
 	}
 	p := decide(f)
-	maps.Copy(texts, p.future)
-	future := options(t, s, texts)
-	p.refuseOverrides(future)
+	maps.Copy(texts, p.plannedFiles)
+	nextOptions := options(t, s, texts)
+	p.refuseOverrides(nextOptions)
 	if p.restartsServer() {
-		p.refuseRestart(future)
+		p.refuseRestart(nextOptions)
 	}
 	if p.obstacles != nil {
 		return "REFUSED " + errors.Join(p.obstacles...).Error()
@@ -124,8 +124,8 @@ func decided(t *testing.T, maria bool, given files, changes ...change) string {
 		p.out.ServerRestart, p.out.NodeRestart, p.out.Pending, p.out.Changed, p.out.Warnings, p.next())
 }
 
-func managed(f *facts)  { f.standing.listed.Name, f.standing.Source = "db1", "db1:3306" }
-func unlinked(f *facts) { f.standing.Connected = false }
+func managed(f *facts)  { f.inCluster.listed.Name, f.inCluster.Source = "db1", "db1:3306" }
+func unlinked(f *facts) { f.inCluster.Connected = false }
 func restart(f *facts)  { f.RestartServer = true }
 func copied(f *facts)   { f.BeforeCopy = true }
 func emptied(f *facts)  { f.state, f.noData = nil, true }
@@ -133,7 +133,7 @@ func stopped(f *facts)  { f.state = nil }
 func noNode(f *facts)   { f.Cluster, f.Node = nil, nil }
 func given(f *facts) {
 	o := service.Option{Line: optionfile.Line{Name: "init_connect", Value: "hidden"}, Variable: "init_connect"}
-	f.copying = copying{
+	f.sourceOptions = sourceOptions{
 		given: portable.Checked{Text: "[mysqld]\ninit_connect = hidden\n"},
 		fit:   &portable.Fit{First: []service.Option{o}}, lines: map[service.Option]string{o: "init_connect = hidden"},
 	}
@@ -141,13 +141,13 @@ func given(f *facts) {
 
 func followed(f *facts) {
 	managed(f)
-	f.standing.source, f.standing.Connected, f.standing.SemiSync.Code = true, true, semisync.CodeDisabled
+	f.inCluster.source, f.inCluster.Connected, f.inCluster.SemiSync.Code = true, true, semisync.CodeDisabled
 	f.state.ReadOnly = false
 }
 
 func restored(f *facts) {
-	f.standing.source, f.state.Variables["log_bin"] = true, "OFF"
-	f.standing.Executed, _ = gtid.ParseAnySet("0-1-90")
+	f.inCluster.source, f.state.Variables["log_bin"] = true, "OFF"
+	f.inCluster.Executed, _ = gtid.ParseAnySet("0-1-90")
 }
 
 func waiting(leaderStarts bool) change {
@@ -202,8 +202,8 @@ var cases = []struct {
 	{
 		"new MariaDB", false, nil, []change{restart},
 		"key.pem: # a new|00-kingbus.cnf: ssl_cert|00-kingbus.cnf: max_connect|00-kingbus.cnf: slave_parallel|" +
-			"zz-kingbus.cnf: log_bin = binlog|zz-kingbus.cnf: sync_binlog|pending: read_only|pending: skip_slave_start|" +
-			"!start.cnf|!server_id|!handover|!announce|restart db|pending true",
+			"zz-kingbus.cnf: log_bin = binlog|zz-kingbus.cnf: sync_binlog|pending: read_only|" +
+			"pending: skip_slave_start|!start.cnf|!server_id|!handover|!announce|restart db|pending true",
 	},
 	{"restored source", false, nil, []change{restored}, "zz-kingbus.cnf: server_id = 77"},
 	{"restored and stopped", false, nil, []change{restored, stopped}, "zz-kingbus.cnf: server_id = 77"},
@@ -211,7 +211,7 @@ var cases = []struct {
 	{"existing binlog", false, files{ownFile: "log-bin=/log/x"}, nil, "!log_bin"},
 	{"disabled binlog", false, files{ownFile: "log-bin=x\nskip-log-bin"}, nil, "log_bin = binlog"},
 	{"own certificate", false, files{ownFile: "ssl-cert=/c.pem"}, []change{managed}, "!ssl_|!.pem|!announce"},
-	{"known server", false, nil, []change{func(f *facts) { f.standing.source = true }}, "announce|pending true"},
+	{"known server", false, nil, []change{func(f *facts) { f.inCluster.source = true }}, "announce|pending true"},
 	{
 		"several domains", false, nil,
 		[]change{func(f *facts) { f.state.Variables["gtid_current_pos"] = "0-1-5,1-1-7" }}, "!threads",
@@ -229,7 +229,10 @@ var cases = []struct {
 	{"TLS turned off later", false, files{myCnf: "skip-ssl"}, nil, "REFUSED|my.cnf:2 overrides ssl_cert"},
 	{"later certificate", false, files{mainFile: playbookMain, myCnf: "ssl-cert=/c.pem\nssl-key=/k"}, nil, "!REFUSED"},
 	{"TLS turned off earlier", false, files{ownFile: "ssl=0"}, nil, "zz-kingbus.cnf: ssl_cert"},
-	{"own tuning", false, files{ownFile: "slave_parallel_threads=0\nmax_connect_errors=500"}, nil, "!threads|!connect_e"},
+	{
+		"own tuning", false, files{ownFile: "slave_parallel_threads=0\nmax_connect_errors=500"}, nil,
+		"!threads|!connect_e",
+	},
 	{
 		"tuning overridden", false,
 		files{tuningFile: playbookTuning, ownFile: playbookMain + "\nssl-cert=/c.pem\n" + playbookStart},
@@ -253,11 +256,11 @@ var cases = []struct {
 	{"no link", false, first, []change{followed, unlinked}, "pending true"},
 	{
 		"no acknowledgements", false, first,
-		[]change{followed, func(f *facts) { f.standing.SemiSync.Code = semisync.CodeAside }}, "pending true",
+		[]change{followed, func(f *facts) { f.inCluster.SemiSync.Code = semisync.CodeAside }}, "pending true",
 	},
 	{
 		"left alone", false, first,
-		[]change{followed, func(f *facts) { f.standing.LeavesAlone = true }}, "pending true",
+		[]change{followed, func(f *facts) { f.inCluster.LeavesAlone = true }}, "pending true",
 	},
 	{
 		"second step", false, first, []change{followed, restart},
@@ -305,12 +308,12 @@ var cases = []struct {
 	},
 	{
 		"restart in a switchover", true, nil,
-		[]change{given, restart, func(f *facts) { f.standing.switching = true }}, "REFUSED",
+		[]change{given, restart, func(f *facts) { f.inCluster.switching = true }}, "REFUSED",
 	},
 	{
 		"commits wait for the replica", true, nil,
 		[]change{given, restart, managed, replica("kingbus-1"), func(f *facts) {
-			f.standing.SemiSync.Chain = &semisync.ChainStatus{ChainSettings: acking.ChainSettings{Replicas: 1}}
+			f.inCluster.SemiSync.Chain = &semisync.ChainStatus{ChainSettings: acking.ChainSettings{Replicas: 1}}
 		}}, "REFUSED|acknowledge",
 	},
 	{
@@ -320,26 +323,26 @@ var cases = []struct {
 	},
 	{
 		"data moved aside", false, files{heldFile: "a", pendingFile: "", mainFile: playbookMain},
-		[]change{copied, emptied, given, func(f *facts) { f.standing.Connected = true }},
+		[]change{copied, emptied, given, func(f *facts) { f.inCluster.Connected = true }},
 		"added.cnf: server_id = 77|threads = 16|source.cnf: # init_connect|" +
 			"start.cnf: skip_slave_start|handover.conf|restore into",
 	},
 	{
 		"copy of several domains", false, nil, []change{copied, emptied, func(f *facts) {
-			f.standing.Connected = true
-			f.standing.Executed, _ = gtid.ParseBinlogState("0-1-5,1-1-7", "0-1-5,1-1-7")
+			f.inCluster.Connected = true
+			f.inCluster.Executed, _ = gtid.ParseBinlogState("0-1-5,1-1-7", "0-1-5,1-1-7")
 		}}, "!threads",
 	},
 	{"copy over the source", false, old, []change{followed, copied}, "REFUSED|--before-copy"},
 	{
-		"only voter", true, nil, []change{restart, func(f *facts) { f.RestartNode, f.standing.Voters = true, 1 }},
+		"only voter", true, nil, []change{restart, func(f *facts) { f.RestartNode, f.inCluster.Voters = true, 1 }},
 		"!restart kingbus|node needed|three voters",
 	},
 	{"small machine", true, nil, []change{func(f *facts) { f.Node.Running = 1 }}, "!memory-limit|node none"},
 	{"own memory limit", true, nil, []change{func(f *facts) { f.Node.Limit = 8 }}, "!memory-limit|node none"},
 	{
 		"instance behind NAT", true, nil,
-		[]change{managed, func(f *facts) { f.Node.Instance, f.standing.named = "shop", true }},
+		[]change{managed, func(f *facts) { f.Node.Instance, f.inCluster.named = "shop", true }},
 		`"ARGUMENTS=--instance shop db1"|After=kingbus@shop.service`,
 	},
 }
@@ -365,14 +368,14 @@ func TestAdds(t *testing.T) {
 }
 
 func TestCertificate(t *testing.T) {
-	made, err := completeCertificate("", "")
+	created, err := completeCertificate("", "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := completeCertificate(made.key, ""); err != nil || again.fingerprint != made.fingerprint {
-		t.Errorf("a key without its certificate gets %s, %v, want %s", again.fingerprint, err, made.fingerprint)
+	if again, err := completeCertificate(created.key, ""); err != nil || again.fingerprint != created.fingerprint {
+		t.Errorf("a key without its certificate gets %s, %v, want %s", again.fingerprint, err, created.fingerprint)
 	}
-	if _, err := completeCertificate("", made.cert); err == nil {
+	if _, err := completeCertificate("", created.cert); err == nil {
 		t.Error("a certificate without its key is accepted")
 	}
 }

@@ -44,10 +44,10 @@ type facts struct {
 	noData bool
 	// socketUnit means that connections start the server. handsOver means that the unit of the handover is active.
 	socketUnit, handsOver bool
-	standing              standing
+	inCluster             clusterView
 	// stopLogin is why the handover could not log in without a node, or nil.
-	stopLogin error
-	copying   copying
+	stopLogin     error
+	sourceOptions sourceOptions
 	// certificate is the one for a MariaDB that has none.
 	certificate certificate
 	serverID    uint32
@@ -57,15 +57,15 @@ type facts struct {
 	site     siteCertificate
 }
 
-// standing is what the cluster knows of the local server.
-type standing struct {
+// clusterView is what the cluster knows of the local server.
+type clusterView struct {
 	prepare.View
 	// listed is zero unless the server is managed. named means that only Config.Name has found it.
 	listed                   fleet.Listed
 	named, source, switching bool
 }
 
-func (s standing) managed() bool { return s.listed.Name != "" }
+func (s clusterView) managed() bool { return s.listed.Name != "" }
 
 func look(ctx context.Context, cfg Config) (f facts, err error) {
 	f = facts{Config: cfg, files: map[string]machine.File{}, fresh: map[string]bool{}, serverID: randomID()}
@@ -234,7 +234,7 @@ func (f *facts) lookAtCluster(ctx context.Context) (err error) {
 	if f.Cluster == nil {
 		return nil
 	}
-	s := standing{}
+	s := clusterView{}
 	var servers []fleet.Listed
 	if s.View, err = f.Cluster.View(ctx); err == nil {
 		servers, err = f.Cluster.Servers(ctx)
@@ -266,7 +266,7 @@ func (f *facts) lookAtCluster(ctx context.Context) (err error) {
 	case f.Name != "" && f.state != nil && s.listed.State != nil && s.listed.State.UUID != f.state.UUID:
 		return fmt.Errorf("%s is a different server from that of the unit %s: correct --name", f.Name, f.Unit)
 	}
-	f.standing = s
+	f.inCluster = s
 	return nil
 }
 

@@ -56,7 +56,7 @@ func (p *plan) keepLostCopies(note *setupnote.Server, files OptionFiles) {
 	earlier, _, _ := setupnote.Read(p.Root) // the new note replaces a corrupt one
 	for _, e := range earlier {
 		var had OptionFiles
-		if e.Unit != p.Unit || p.copying.fit != nil || json.Unmarshal(e.Options, &had) != nil {
+		if e.Unit != p.Unit || p.sourceOptions.fit != nil || json.Unmarshal(e.Options, &had) != nil {
 			continue
 		}
 		for _, path := range slices.Sorted(maps.Keys(had.Copies)) {

@@ -80,10 +80,10 @@ func (p *plan) planSiteCertificate() {
 		return
 	}
 	address := ""
-	if p.standing.managed() {
-		address = p.standing.listed.Address()
-	} else if p.standing.source {
-		address = p.standing.Source
+	if p.inCluster.managed() {
+		address = p.inCluster.listed.Address()
+	} else if p.inCluster.source {
+		address = p.inCluster.Source
 	}
 	a, err := s.authority()
 	keys := s.pins.Keys[address]
@@ -117,5 +117,5 @@ func (p *plan) tellCertificate(ctx context.Context) error {
 		return nil
 	}
 	p.Say(announceAction)
-	return p.Cluster.AnnounceKey(ctx, p.standing.listed.Name, p.site.announce)
+	return p.Cluster.AnnounceKey(ctx, p.inCluster.listed.Name, p.site.announce)
 }

@@ -41,7 +41,7 @@ func TestSiteCertificate(t *testing.T) {
 		var p plan
 		p.site = siteCertificate{chain: tc.id.Chain[:1], cas: slices.Concat(other.Chain, tc.ca.Chain)}
 		p.site.pins = Pins{map[string]follow.Keys{"db1:1": {Key: tc.pinned}}, tc.stored}
-		p.standing.source, p.standing.Source = tc.pinned != "", "db1:1"
+		p.inCluster.source, p.inCluster.Source = tc.pinned != "", "db1:1"
 		p.planSiteCertificate()
 		warned := strings.Join(p.out.Warnings, "")
 		if (p.site.announce == tc.id.Key()) != tc.announce || (p.site.store.CA == record(own)[0].CA) != tc.save ||

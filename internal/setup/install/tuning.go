@@ -14,7 +14,8 @@ import (
 // lines override it.
 const (
 	tuningFile   = "00-kingbus.cnf"
-	tuningHeader = "# Defaults from `kingbus server install`. To change one, set it in your own option file.\n[mysqld]\n"
+	tuningHeader = "# Defaults from `kingbus server install`. To change one, set it in your own option file.\n" +
+		"[mysqld]\n"
 )
 
 // tuning are the variables of tuningFile.
@@ -26,7 +27,8 @@ func (f *facts) tuningPath() string { return filepath.Join(f.now.Dirs[0], tuning
 // with it. A certificate also competes with a line that turns TLS off.
 func (p *plan) mayComeFirst(ours service.Option) bool {
 	competes := func(o service.Option) bool {
-		return o != ours && (o.Variable == ours.Variable || o.Variable == "ssl" && strings.HasPrefix(ours.Variable, "ssl_"))
+		return o != ours &&
+			(o.Variable == ours.Variable || o.Variable == "ssl" && strings.HasPrefix(ours.Variable, "ssl_"))
 	}
 	return slices.Contains(tuning, ours.Variable) && !slices.ContainsFunc(p.now.All, competes)
 }
@@ -62,12 +64,12 @@ func (p *plan) planTuning(lines []string) (others []string) {
 		first = p.files[path]
 		first.Text = strings.TrimSuffix(first.Text, "\n") + "\n[mysqld]\n" + added
 	}
-	p.future[path] = first.Text
+	p.plannedFiles[path] = first.Text
 	p.add(&p.options, first, first.Text)
 	for _, path := range slices.Sorted(maps.Keys(edited)) {
 		f := p.files[path]
 		f.Text = strings.Join(edited[path], "")
-		p.future[path], p.shortened = f.Text, append(p.shortened, path)
+		p.plannedFiles[path], p.shortened = f.Text, append(p.shortened, path)
 		p.add(&p.options, f, "# without the lines that move to "+tuningFile+"\n")
 	}
 	return others

@@ -37,8 +37,8 @@ const packageFiles = "SELECT @@socket LIKE '%/run/mysqld/mysqld.sock' AND " +
 	"LEFT(COALESCE(LOAD_FILE(CONCAT(@@datadir, 'mariadb_upgrade_info')), " +
 	"LOAD_FILE(CONCAT(@@datadir, 'mysql_upgrade_info'))), 64) AS upgraded"
 
-// packaged is what the files of a MariaDB's package show.
-type packaged struct {
+// packageState is what the files of a MariaDB's package show.
+type packageState struct {
 	// activated means that mariadb.socket is known to be enabled.
 	activated bool
 	// upgraded is the version of the last mariadb-upgrade, or "" if that is unknown.
@@ -50,7 +50,7 @@ func (s *server) lookAtPackage(ctx context.Context, c mysqlctl.Conn) error {
 		return nil
 	}
 	row, err := instance.Row(ctx, c, packageFiles)
-	s.packaged = packaged{row["activated"] == "1", row["upgraded"]}
+	s.packaged = packageState{row["activated"] == "1", row["upgraded"]}
 	return err
 }
 

@@ -37,8 +37,8 @@ type LeaveOptions struct {
 var ErrUnconfigured = errors.New("kingbus still manages the servers, because they need it after a restart. " +
 	"Change their configuration files as shown, without a restart. Then run the same command with --confirm-config")
 
-// leaving is the plan that reverses NewPlan.
-type leaving struct {
+// leavePlan is the plan that reverses NewPlan.
+type leavePlan struct {
 	*Plan
 	LeaveOptions
 	// moves has the replicas of kingbus.
@@ -56,7 +56,7 @@ func NewLeave(ctx context.Context, o LeaveOptions) (*Plan, error) {
 		return nil, err
 	}
 	p.opts.Account, p.opts.PasswordFile = o.Replication, o.PasswordFile
-	l := &leaving{p, o, map[*server]mysqlctl.Direct{}}
+	l := &leavePlan{p, o, map[*server]mysqlctl.Direct{}}
 	for _, part := range []func(context.Context) error{
 		l.checkRewinds, l.check, l.lookAtOtherLink, l.planReplicationAccount, l.planManual,
 	} {
@@ -77,7 +77,7 @@ func NewLeave(ctx context.Context, o LeaveOptions) (*Plan, error) {
 }
 
 // checkRewinds refuses a server that only kingbus knows to be wrong. The source would accept it as a replica.
-func (l *leaving) checkRewinds(ctx context.Context) error {
+func (l *leavePlan) checkRewinds(ctx context.Context) error {
 	names, err := l.Cluster.Inconsistent(ctx)
 	for _, name := range names {
 		if name != l.Source && !slices.Contains(l.Skip, name) {
@@ -89,7 +89,7 @@ func (l *leaving) checkRewinds(ctx context.Context) error {
 	return err
 }
 
-func (l *leaving) check(ctx context.Context) error {
+func (l *leavePlan) check(ctx context.Context) error {
 	for _, s := range l.servers {
 		privileges := "SELECT, CREATE USER, PROCESS"
 		if !l.followsOnly(s) {
@@ -122,7 +122,7 @@ func (l *leaving) check(ctx context.Context) error {
 }
 
 // planManual tests the replicas, and ends all automatic changes of roles.
-func (l *leaving) planManual(ctx context.Context) error {
+func (l *leavePlan) planManual(ctx context.Context) error {
 	l.planTrials(false)
 	settings, err := l.Cluster.Automatic(ctx)
 	if len(settings) > 0 {
@@ -139,7 +139,7 @@ func (l *leaving) planManual(ctx context.Context) error {
 }
 
 // sameSource returns an error if the plan is outdated by a switchover or a failover.
-func (l *leaving) sameSource(ctx context.Context, op Operator) error {
+func (l *leavePlan) sameSource(ctx context.Context, op Operator) error {
 	return await(ctx, op, func(ctx context.Context) error {
 		if err := l.idle(ctx); err != nil {
 			return err
@@ -153,7 +153,7 @@ func (l *leaving) sameSource(ctx context.Context, op Operator) error {
 }
 
 // addBatch adds a step whose statements all run, also if the command dies.
-func (l *leaving) addBatch(s *server, what string, statements ...string) {
+func (l *leavePlan) addBatch(s *server, what string, statements ...string) {
 	l.addAt(s, what, statements, func(ctx context.Context, op Operator) error {
 		if err := l.sameSource(ctx, op); err != nil {
 			return err
@@ -163,7 +163,7 @@ func (l *leaving) addBatch(s *server, what string, statements ...string) {
 }
 
 // ownSemiSync reports whether other replicas acknowledge the commits of the source, and kingbus does not.
-func (l *leaving) ownSemiSync() bool {
+func (l *leavePlan) ownSemiSync() bool {
 	if l.view.Connected {
 		return l.view.SemiSync.Mode == acking.ModeOff || l.view.SemiSync.State == semisync.StateAside
 	}
@@ -174,7 +174,7 @@ func (l *leaving) ownSemiSync() bool {
 const endless = "4294967295"
 
 // planDefaults removes the settings that only work with kingbus.
-func (l *leaving) planDefaults(s *server) {
+func (l *leavePlan) planDefaults(s *server) {
 	reset := func(name string) []string {
 		if s.Persists() {
 			return []string{"RESET PERSIST IF EXISTS " + name, "SET GLOBAL " + name + " = DEFAULT"}
@@ -199,7 +199,7 @@ func (l *leaving) planDefaults(s *server) {
 
 // planConfiguration stops the plan for servers that persist no variables. Their files must not change earlier,
 // because a source that a failover has replaced would start writable.
-func (l *leaving) planConfiguration() {
+func (l *leavePlan) planConfiguration() {
 	for _, s := range l.servers {
 		if s.Persists() || s.Service() != "" || l.Configured || !s.managed && l.view.Stopped && !s.SemiSync {
 			continue
@@ -230,7 +230,7 @@ func (l *leaving) planConfiguration() {
 }
 
 // planRelease removes the managed servers.
-func (l *leaving) planRelease(managed []mysqlctl.Server) {
+func (l *leavePlan) planRelease(managed []mysqlctl.Server) {
 	src := l.source()
 	remove := func(name string) {
 		l.addRequest("stop managing "+name, func(ctx context.Context) error { return l.Cluster.Remove(ctx, name) },
@@ -263,7 +263,7 @@ const notFinal = "the archive does not record that it ends on purpose, because %
 	"say that it may lack transactions, unless they get --accept-archive-end"
 
 // planEnd ends the link. If kingbus then has all transactions of the source, the archive ends on purpose.
-func (l *leaving) planEnd() {
+func (l *leavePlan) planEnd() {
 	src := l.source()
 	hasAll := !src.Executed.IsEmpty() && src.Errant(l.view.Executed).IsEmpty()
 	final := Step{What: "wait until the archive has the end of the binlog", run: l.awaitFinal}
@@ -286,7 +286,7 @@ func (l *leaving) planEnd() {
 }
 
 // end stops the link after kingbus has caught up. The servers must also be able to leave a cluster that cannot.
-func (l *leaving) end(ctx context.Context, op Operator) error {
+func (l *leavePlan) end(ctx context.Context, op Operator) error {
 	stop := l.Cluster.Leave
 	if l.view.Connected {
 		limited, cancel := context.WithTimeout(ctx, patience)
@@ -300,7 +300,7 @@ func (l *leaving) end(ctx context.Context, op Operator) error {
 }
 
 // awaitFinal waits for the archive, because the operator may stop the nodes next. The servers do not depend on it.
-func (l *leaving) awaitFinal(ctx context.Context, op Operator) error {
+func (l *leavePlan) awaitFinal(ctx context.Context, op Operator) error {
 	err := await(ctx, op, func(ctx context.Context) error {
 		view, err := l.Cluster.View(ctx)
 		if err == nil && view.Left && !view.ArchiveFinal {
@@ -316,7 +316,7 @@ func (l *leaving) awaitFinal(ctx context.Context, op Operator) error {
 }
 
 // awaitIndependent reads the source again, because it may have restarted.
-func (l *leaving) awaitIndependent(ctx context.Context, op Operator) error {
+func (l *leavePlan) awaitIndependent(ctx context.Context, op Operator) error {
 	if err := l.sameSource(ctx, op); err != nil {
 		return err
 	}
@@ -331,7 +331,7 @@ func (l *leaving) awaitIndependent(ctx context.Context, op Operator) error {
 
 // atSource returns account statements for the source. They reach the replicas, unless they would be errant
 // transactions, or would show a password.
-func (l *leaving) atSource(statements ...string) []string {
+func (l *leavePlan) atSource(statements ...string) []string {
 	src := l.source()
 	if src.Channel != nil || l.commitsWait(src) || src.unlogged {
 		return src.Unlogged(statements...)
@@ -340,7 +340,7 @@ func (l *leaving) atSource(statements ...string) []string {
 }
 
 // planDrop drops the accounts of kingbus that nothing else uses.
-func (l *leaving) planDrop(ctx context.Context) error {
+func (l *leavePlan) planDrop(ctx context.Context) error {
 	var all []string
 	for _, user := range l.Drop {
 		names, err := l.namesOf(ctx, user)

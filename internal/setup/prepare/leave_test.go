@@ -18,7 +18,7 @@ func (afterRewind) Inconsistent(context.Context) ([]string, error) { return []st
 
 // TestLeaveAfterRewind: the source would accept a replica that the nodes refuse.
 func TestLeaveAfterRewind(t *testing.T) {
-	l := leaving{Plan: &Plan{Source: "db1"}}
+	l := leavePlan{Plan: &Plan{Source: "db1"}}
 	l.Cluster = afterRewind{}
 	if err := l.checkRewinds(t.Context()); err == nil || !strings.Contains(err.Error(), "--skip r1") {
 		t.Errorf("got %v, want a refusal", err)
@@ -33,7 +33,7 @@ func TestLeaveAfterRewind(t *testing.T) {
 func TestLeavePartial(t *testing.T) {
 	source, replica := new(server), new(server)
 	replica.Channel = instance.Channel{"Source_Host": "k1", "Source_User": "part", "Auto_Position": "0"}
-	l := leaving{Plan: &Plan{servers: []*server{source, replica}}}
+	l := leavePlan{Plan: &Plan{servers: []*server{source, replica}}}
 	for user, want := range map[string]bool{"part": true, "other": false} {
 		l.Partial = []string{user}
 		err := l.lookAtChannel(t.Context(), replica)
@@ -63,7 +63,7 @@ func TestLeaveEnd(t *testing.T) {
 	} {
 		source := new(server)
 		source.Name, source.Executed = "db1", all
-		l := leaving{Plan: &Plan{servers: []*server{source}, view: tc.view}}
+		l := leavePlan{Plan: &Plan{servers: []*server{source}, view: tc.view}}
 		l.Cluster = afterRewind{}
 		l.planEnd()
 		begins := func(s Step, text string) bool { return strings.HasPrefix(s.What, text) }

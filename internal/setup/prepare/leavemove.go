@@ -17,7 +17,7 @@ import (
 // This file moves the replicas of kingbus to the source.
 
 // ofKingbus reports whether a channel gets the binlog from the nodes.
-func (l *leaving) ofKingbus(c instance.Channel) bool {
+func (l *leavePlan) ofKingbus(c instance.Channel) bool {
 	if c == nil || l.direct(c) { // a stopped channel still shows the id of its former source
 		return false
 	}
@@ -25,12 +25,12 @@ func (l *leaving) ofKingbus(c instance.Channel) bool {
 }
 
 // direct reports whether a channel has the address of the source.
-func (l *leaving) direct(c instance.Channel) bool {
+func (l *leavePlan) direct(c instance.Channel) bool {
 	return c["Source_Host"] == l.source().Host && c["Source_Port"] == fmt.Sprint(l.source().Port)
 }
 
 // lookAtChannel adds a replica of kingbus to l.moves, or returns why it cannot move.
-func (l *leaving) lookAtChannel(ctx context.Context, s *server) error {
+func (l *leavePlan) lookAtChannel(ctx context.Context, s *server) error {
 	const byHand = "point it at the source yourself: see docs/replicas.md"
 	switch {
 	case slices.ContainsFunc(s.Others, l.ofKingbus):
@@ -57,7 +57,7 @@ func (l *leaving) lookAtChannel(ctx context.Context, s *server) error {
 
 // sourceHasRest returns an error unless the source can send all that a replica has not applied. A move discards
 // the relay log.
-func (l *leaving) sourceHasRest(ctx context.Context, st instance.State) error {
+func (l *leavePlan) sourceHasRest(ctx context.Context, st instance.State) error {
 	return l.on(ctx, l.source(), func(c mysqlctl.Conn) error {
 		purged, err := purgedAt(ctx, c)
 		if err == nil && !st.Lacks(purged).IsEmpty() {
@@ -87,7 +87,7 @@ const maxChannelPassword = 32
 
 // planReplicationAccount creates the account of the replicas. An existing one may be limited to their hosts, so
 // only they can test it.
-func (l *leaving) planReplicationAccount(ctx context.Context) error {
+func (l *leavePlan) planReplicationAccount(ctx context.Context) error {
 	if len(l.moves) == 0 {
 		return nil
 	}
@@ -142,7 +142,7 @@ func (l *leaving) planReplicationAccount(ctx context.Context) error {
 
 // planTrials lets replicas connect to the source on a second channel. acknowledging selects the semi-sync
 // replicas, which would acknowledge commits in the place of kingbus.
-func (l *leaving) planTrials(acknowledging bool) {
+func (l *leavePlan) planTrials(acknowledging bool) {
 	for _, s := range l.replicas() {
 		acknowledges := s.On("rpl_semi_sync_replica_enabled") || s.On("rpl_semi_sync_slave_enabled")
 		if _, moves := l.moves[s]; !moves || acknowledges != acknowledging {
@@ -162,7 +162,7 @@ func (l *leaving) planTrials(acknowledging bool) {
 	}
 }
 
-func (l *leaving) planMove(s *server) {
+func (l *leavePlan) planMove(s *server) {
 	shown, moves := l.moves[s]
 	if moves {
 		shown.Source.Password = "<password>"
@@ -192,7 +192,7 @@ func (l *leaving) planMove(s *server) {
 }
 
 // move changes the channel. After an error, it starts the threads that ran before.
-func (l *leaving) move(ctx context.Context, op Operator, s *server) error {
+func (l *leavePlan) move(ctx context.Context, op Operator, s *server) error {
 	if err := l.sameSource(ctx, op); err != nil {
 		return err
 	}

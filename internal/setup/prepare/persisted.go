@@ -19,8 +19,8 @@ import (
 // server. So a plan installs plugins before it persists anything. It removes the variables that are persisted already,
 // and persists them again afterwards.
 
-// persisted describes the variables of plugins in mysqld-auto.cnf.
-type persisted struct {
+// persistedPlugins describes the variables of plugins in mysqld-auto.cnf.
+type persistedPlugins struct {
 	// restore is the statement that undoes those of reset. Neither changes a running value.
 	reset   []string
 	restore string
@@ -37,7 +37,7 @@ var (
 	family = regexp.MustCompile(`^innodb_(io_capacity|max_dirty_pages_pct|monitor)`)
 )
 
-func readPersisted(ctx context.Context, c mysqlctl.Conn) (found persisted, err error) {
+func readPersisted(ctx context.Context, c mysqlctl.Conn) (found persistedPlugins, err error) {
 	// The variables with the two excluded prefixes belong to the server.
 	rows, err := instance.Rows(ctx, c, "SELECT DISTINCT variable_name AS name, variable_value AS value "+
 		"FROM performance_schema.persisted_variables JOIN information_schema.plugins "+
@@ -83,7 +83,7 @@ func (p *Plan) install(ctx context.Context, op Operator, s *server, statements [
 	if !s.Persists() {
 		return p.execInstall(ctx, s, statements)
 	}
-	var now persisted
+	var now persistedPlugins
 	err := p.on(ctx, s, func(c mysqlctl.Conn) (err error) {
 		now, err = readPersisted(ctx, c)
 		return err

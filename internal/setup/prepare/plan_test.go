@@ -212,7 +212,7 @@ func TestCommitsWait(t *testing.T) {
 			src.clients, src.otherLink, src.accounts, p.servers[1].accounts = tc.clients, tc.otherLink, create, create
 			src.Variables[src.SemiSyncVariable(tc.variable)] = tc.value
 			p.planAccounts()
-			for _, sql := range [][]string{p.Steps[len(p.Steps)-1].SQL, (&leaving{Plan: p}).atSource(create...)} {
+			for _, sql := range [][]string{p.Steps[len(p.Steps)-1].SQL, (&leavePlan{Plan: p}).atSource(create...)} {
 				if slices.Contains(sql, "SET sql_log_bin = 0") != want || want && p.Steps[0].Server != "db2" {
 					t.Errorf("%s, follow-only %v: %d steps, and %q", name, p.opts.FollowOnly, len(p.Steps), sql)
 				}

@@ -162,7 +162,7 @@ type server struct {
 	unlisted []map[string]string
 	// chosen are the variables that were set in any way.
 	chosen    []string
-	persisted persisted
+	persisted persistedPlugins
 	// persistedErrors is the max_connect_errors in mysqld-auto.cnf, or 0.
 	persistedErrors uint64
 	// mark and standing compare a replica with its source.
@@ -170,7 +170,7 @@ type server struct {
 	standing health.Standing
 	// crashes are the findings of the cluster by which the source may lack rows.
 	crashes  health.Findings
-	packaged packaged
+	packaged packageState
 }
 
 // survey looks at all servers, and returns them with the source first.
