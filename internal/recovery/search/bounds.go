@@ -58,12 +58,10 @@ func (r *run) begin() error {
 			return err
 		}
 	}
-	r.parts = scan.Backwards{Finder: r.Binlog, Files: r.Binlog.Status().Files, Rest: scan.Range{From: from, To: to}}
-	r.parts.Sieve = &scan.Sieve{Binlog: r.Binlog, Needs: r.needs}
+	r.setRange(scan.Range{From: from, To: to})
 	if r.openStart {
 		r.parts.Rest.From = binlog.Position{File: r.parts.Files[0].Name, Pos: binlog.MagicSize}
 	}
-	r.summary.From, r.summary.To, r.later.from = to, to, to
 	r.progress.Total = r.parts.Rest.Size(r.parts.Files)
 	if behind != nil && !r.status.End.After(to) {
 		text := fmt.Sprintf("the newest transactions may be missing: %v", behind)
@@ -77,6 +75,13 @@ func (r *run) begin() error {
 		err = r.say("", Note{Code: NoteHidden, Text: text})
 	}
 	return err
+}
+
+// setRange sets what the search reads.
+func (r *run) setRange(in scan.Range) {
+	r.parts = scan.Backwards{Finder: r.Binlog, Files: r.Binlog.Status().Files, Rest: in}
+	r.parts.Sieve = &scan.Sieve{Binlog: r.Binlog, Needs: r.needs}
+	r.summary.From, r.summary.To, r.later.from = in.To, in.To, in.To
 }
 
 // findEnd returns where the range ends. byTime says that Filter.Until is in the past.

@@ -35,7 +35,10 @@ func defineBlobs(_ context.Context, database, name string) (*schema.Table, error
 	switch name {
 	case "child":
 		t.Parents = []schema.ForeignKey{
-			{Name: "fk", ParentSchema: "d", ParentTable: "parent", OnDelete: "CASCADE", OnUpdate: "CASCADE"},
+			{
+				Name: "fk", ParentSchema: "d", ParentTable: "parent", ParentColumns: []string{"v"},
+				OnDelete: "CASCADE", OnUpdate: "CASCADE",
+			},
 		}
 	case "parnet", "emptyy":
 		return nil, schema.ErrNotFound

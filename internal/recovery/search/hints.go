@@ -203,11 +203,10 @@ func (r *run) unknownTable(p tablePattern, guesses, seen []lexer.TableName, abse
 	return []Note{{Code: NoteNoTable, Text: text}}
 }
 
-// last returns the newest delete or update of a table in the range, or nil. Few updates change a key, so they
-// count only if nothing matches.
+// last returns the newest delete or update of a table in the range, or nil.
 func (r *run) last(n lexer.TableName, deletes bool) *newest {
 	a := r.hints.seen[n]
-	if a == nil || !deletes && r.summary.Matches > 0 {
+	if a == nil {
 		return nil
 	}
 	c := &a.updated
@@ -284,8 +283,43 @@ func (r *run) cascadeCause(k schema.ForeignKey) string {
 			}
 		}
 	}
-	if acts(k.OnUpdate) && r.hasKind(scan.Update) {
-		return r.cause(parent(k), false)
+	if acts(k.OnUpdate) && r.hasKind(scan.Update) && r.last(parent(k), false) != nil {
+		return r.keyCause(k)
 	}
 	return ""
+}
+
+// keyCause describes an update in the range that has changed the key to which k refers, or returns "". Few updates do
+// that, so one whose columns cannot be read counts only if nothing matches.
+func (r *run) keyCause(k schema.ForeignKey) string {
+	for _, column := range k.ParentColumns {
+		switch m, known := r.changeOf(k.Parent(), column); {
+		case m != nil:
+			return fmt.Sprintf("%s has changed the column %s of %s", cmp.Or(m.GTID, m.Position.String()), column,
+				k.Parent())
+		case !known && r.summary.Matches == 0:
+			return r.cause(k.Parent(), false)
+		}
+	}
+	return ""
+}
+
+// changeOf searches the range again for the newest update of a column. Without one, known says that there is none.
+func (r *run) changeOf(table lexer.TableName, column string) (m *Match, known bool) {
+	again := r.newRun(r.ctx, func(l Line) error {
+		m = cmp.Or(m, l.Match)
+		return r.report()
+	})
+	defer again.memory.close()
+	again.req = Request{Limit: 1, TimeLimit: r.req.TimeLimit, Filter: Filter{
+		Tables: []string{table.Quoted()}, Kinds: []string{string(scan.Update)},
+		Where: []string{lexer.QuoteName(column) + " " + string(opChanged)},
+	}}
+	again.status, again.abandoned.List = r.status, r.status.Histories
+	again.setRange(scan.Range{From: r.summary.From, To: r.summary.To})
+	var err error
+	if again.filter, err = again.req.compile(); err == nil {
+		err = again.search()
+	}
+	return m, err == nil && again.tested && again.summary.Next == nil && !again.summary.Incomplete
 }

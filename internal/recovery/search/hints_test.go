@@ -7,9 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/storage/stream"
+	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/scantest"
 )
 
@@ -44,6 +47,53 @@ func TestUnknownTable(t *testing.T) {
 	for _, empty := range []string{"", ",", "a,,b"} {
 		if _, err := ParseTables([]string{empty}); err == nil {
 			t.Errorf("%q is accepted", empty)
+		}
+	}
+}
+
+// TestCascades: a search of a child is incomplete exactly if its parent has lost a row or changed a key in the range.
+func TestCascades(t *testing.T) {
+	a, b := []byte("a"), []byte("b")
+	for _, c := range []struct {
+		changes, want string // the letters stand for changes of the parent, but c is one of the child
+		limit         int
+	}{
+		{changes: "iu"},
+		{changes: "ucu"},
+		{changes: "kdc", limit: 1},
+		{changes: "du", want: ":1 has deleted rows of d.parent"},
+		{changes: "cdc", want: ":2 has deleted rows of d.parent"},
+		{changes: "ku", want: ":1 has changed the column v of d.parent"},
+		{changes: "ckuc", want: ":2 has changed the column v of d.parent"},
+		{changes: "kcuc", limit: 2},
+	} {
+		w := binlogtest.Writer{UUID: gtid.UUID{1}, Time: 1}
+		var files [][]byte
+		for _, change := range c.changes {
+			data := w.Begin([]byte(binlog.Magic))
+			switch change {
+			case 'i':
+				data = w.Change(data, "parent", binlog.TypeWriteRows, a)
+			case 'd':
+				data = w.Change(data, "parent", binlog.TypeDeleteRows, a)
+			case 'u':
+				data = w.Update(data, "parent", a, a)
+			case 'k':
+				data = w.Update(data, "parent", a, b)
+			case 'c':
+				data = w.Update(data, "child", a, b)
+			}
+			files = append(files, data)
+		}
+		for _, frame := range []int{0, 1} {
+			s := &Searcher{Binlog: &scantest.Binlog{Files: files, Frame: frame}, Define: defineBlobs}
+			got := find(t, s, Request{Filter: Filter{Tables: []string{"d.child"}}, Limit: c.limit}, true)
+			says := slices.ContainsFunc(got.notes, func(n Note) bool {
+				return n.Code == NoteCascade && strings.Contains(n.Text, c.want)
+			})
+			if wanted := c.want != ""; says != wanted || got.Incomplete != wanted {
+				t.Errorf("%s, frames of %d: got %+v, want %q", c.changes, frame, got.notes, c.want)
+			}
 		}
 	}
 }

@@ -10,13 +10,23 @@ import (
 // Change appends a transaction that changes one row of a table in the schema d. The table has one LONGBLOB
 // column. kind is the type of a rows event of version 2. All tables have the same id.
 func (w *Writer) Change(dst []byte, table string, kind binlog.EventType, value []byte) []byte {
+	return w.change(dst, table, kind, value, value)
+}
+
+// Update is Change for an update that gives the row another value.
+func (w *Writer) Update(dst []byte, table string, before, after []byte) []byte {
+	return w.change(dst, table, binlog.TypeUpdateRows, before, after)
+}
+
+func (w *Writer) change(dst []byte, table string, kind binlog.EventType, value, after []byte) []byte {
 	const id = "\x07\x00\x00\x00\x00\x00\x01\x00" // with the flags
 	dst = w.query(w.gtid(dst), "BEGIN")
 	dst = w.event(dst, binlog.TypeTableMap, 0,
 		slices.Concat([]byte(id+"\x01d\x00"), []byte{byte(len(table))}, []byte(table+"\x00\x01\xfc\x01\x04\x00")))
-	images := append(binary.LittleEndian.AppendUint32([]byte{0}, uint32(len(value))), value...)
+	image := func(v []byte) []byte { return append(binary.LittleEndian.AppendUint32([]byte{0}, uint32(len(v))), v...) }
+	images := image(value)
 	if kind == binlog.TypeUpdateRows {
-		images = slices.Concat([]byte{1}, images, images)
+		images = slices.Concat([]byte{1}, images, image(after))
 	}
 	dst = w.event(dst, kind, 0, append([]byte(id+"\x02\x00\x01\x01"), images...))
 	return w.event(dst, binlog.TypeXID, 0, make([]byte, 8))
