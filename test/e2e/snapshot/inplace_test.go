@@ -149,6 +149,11 @@ func (s *site) refusesClones(clone, mistake string) {
 	s.must(os.WriteFile(confined.mysqld, fmt.Appendf(nil, script, clone, s.mysqld), 0o755))
 	confined.leaves(clone, 1, "AppArmor", flag, latest)
 
+	closed := filepath.Join(s.work, "closed")
+	s.must(os.Mkdir(closed, 0o700))
+	s.must(os.CopyFS(closed+"/clone", os.DirFS(s.snapshot(s.replica))))
+	s.leaves(closed+"/clone", 1, "may not enter "+closed+" or", flag, latest)
+
 	other := s.snapshot(s.source)
 	s.must(os.WriteFile(other+"/kingbus-doubt.txt", []byte("of an earlier recovery"), 0o600))
 	s.leaves(other, 1, "--despite backup", flag, latest)
@@ -220,6 +225,18 @@ func (s *site) restoresServer(clone, mistake string) {
 	db := s.startOn(clone)
 	rig.AwaitValue(s.T, db, "SELECT GROUP_CONCAT(id ORDER BY id) FROM d.t", want)
 	s.wantDetached(db)
+	if s.flavour.MariaDB() {
+		s.keepsStarted(db)
+	}
+}
+
+// keepsStarted asks for an earlier moment in a restored MariaDB that has run. Its new binlog has no GTIDs.
+func (s *site) keepsStarted(db *mysqltest.Instance) {
+	last := s.query(db, "SELECT @@gtid_slave_pos")
+	s.must(db.Stop())
+	dir := filepath.Join(s.work, "started")
+	s.must(os.CopyFS(dir, os.DirFS(db.DataDir)))
+	s.leaves(dir, 1, "Use an older snapshot", "--in-place", "--before-gtid", last)
 }
 
 // wantDetached checks that a restored server has nothing with which the original would act.

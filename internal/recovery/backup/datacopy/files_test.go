@@ -64,3 +64,22 @@ func TestInnoDBLogs(t *testing.T) {
 		}
 	}
 }
+
+// TestLogChecksums: a redo log that was written without checksums is also recovered without them.
+func TestLogChecksums(t *testing.T) {
+	for checksum, want := range map[string]string{"\xde\xad\xbe\xef": "OFF", "\x12\x34\x56\x78": ""} {
+		for _, redo := range []string{"#innodb_redo/#ib_redo7", "ib_logfile0"} {
+			dir := t.TempDir()
+			writeFiles(t, dir, "undo_001", "undo_002", redo)
+			firstBlock := strings.Repeat("\x00", 2048+508) + checksum
+			for name, text := range map[string]string{"mysql.ibd": "12345678\x00\x01\x3a\x12", redo: firstBlock} {
+				if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if f, err := ReadFiles(dir); err != nil || f.Options[logChecksums] != want {
+				t.Errorf("%s with %x: got %v, %v, want %q", redo, checksum, f.Options, err, want)
+			}
+		}
+	}
+}

@@ -19,7 +19,7 @@ import (
 // removes it. While it exists, each other restore refuses the clone.
 const CloneDir = "kingbus-clone"
 
-// restoredFile has the GTIDs with which a restore has left a MySQL. The result has no binlog that would show them.
+// restoredFile has the GTIDs with which a restore has left a server. The result has no binlog that would show them.
 const restoredFile = "kingbus-restored.txt"
 
 // NoteRestored writes restoredFile.
@@ -31,11 +31,19 @@ func NoteRestored(ctx context.Context, conn mysqlctl.Conn, dir string, o scratch
 	if err := scratch.RemoveFiles(dir, restoredFile); err != nil {
 		return err
 	}
-	return o.WriteFile(filepath.Join(dir, restoredFile), st.Executed.Line()+"\n")
+	set := st.Executed
+	if conn.MariaDB() {
+		set = PositionSet(gtid.Progress{Applied: st.Applied})
+	}
+	return o.WriteFile(filepath.Join(dir, restoredFile), set.Line()+"\n")
 }
 
-// RestoredGTIDs returns the set in restoredFile. It is empty without that file.
+// RestoredGTIDs returns the set in restoredFile. It is empty without that file, and for a MariaDB that has since
+// got a channel, because its binlog need not show what it has replicated.
 func RestoredGTIDs(dir string) (set gtid.Set, _ error) {
+	if channels, err := scratch.MatchingFiles(dir, "master*.info"); err != nil || len(channels) > 0 {
+		return set, err
+	}
 	text, err := textfile.Read(filepath.Join(dir, restoredFile), textfile.MaxSize)
 	if err == nil {
 		set, err = gtid.ParseAnySet(strings.TrimSpace(text))

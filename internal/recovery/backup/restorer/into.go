@@ -159,10 +159,10 @@ func (j *restoreJob) fill(ctx context.Context, t *target, server targetServer, o
 		if err := server.advise(ctx, r, conn, o); err != nil {
 			return err
 		}
-		if o.XA, _, err = conn.PreparedXA(ctx); err != nil || conn.MariaDB() {
+		if o.XA, _, err = conn.PreparedXA(ctx); err != nil {
 			return err
 		}
-		if err := datacopy.NoteRestored(ctx, conn, r.data, j.owner); err != nil {
+		if err := datacopy.NoteRestored(ctx, conn, r.data, j.owner); err != nil || conn.MariaDB() {
 			return err
 		}
 		_, err = conn.Exec(ctx, "SET PERSIST_ONLY "+strings.Join(server.persisted(), ", PERSIST_ONLY "))

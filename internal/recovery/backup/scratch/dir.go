@@ -55,7 +55,7 @@ func (o Owner) Enters(dir string) error {
 	err := cmd.Run()
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("the scratch server runs as the user %s, who may not enter %s or a directory above it. "+
-			"Choose another directory, or another user with --run-as", o.Name, filepath.Dir(dir))
+			"Choose another directory, or another user with --run-as", o.Name, dir)
 	}
 	return err
 }
