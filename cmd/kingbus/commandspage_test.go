@@ -60,8 +60,9 @@ func commandsPage(root *cobra.Command) string {
 		}
 	}
 	slices.Sort(common)
-	b.WriteString("\n## Exit codes\n\n" + helpMarkdown(cli.ExitCodeList))
-	b.WriteString("\n## Common flags\n\n" + helpMarkdown(aboutCommands) + flagsHead + strings.Join(common, ""))
+	b.WriteString("\n## Exit codes\n\n" + helpMarkdown(cli.ExitCodeList, inlineMarkdown))
+	b.WriteString("\n## Common flags\n\n" + helpMarkdown(aboutCommands, inlineMarkdown))
+	b.WriteString(flagsHead + strings.Join(common, ""))
 	for _, cmd := range all {
 		writeCommandSection(&b, cmd, common)
 	}
@@ -83,9 +84,10 @@ func writeCommandSection(b *strings.Builder, cmd *cobra.Command, common []string
 	if use := strings.TrimSuffix(cmd.UseLine(), " [flags]"); use != cmd.CommandPath() {
 		fmt.Fprintf(b, "`%s`\n\n", use)
 	}
-	b.WriteString(helpMarkdown(strings.TrimSuffix(cmdText(cmd), cli.ExitCodes))) // the page has them once
+	text := strings.TrimSuffix(cmdText(cmd), cli.ExitCodes) // the page has them once
+	b.WriteString(helpMarkdown(text, inlineMarkdown))
 	if cmd.Example != "" {
-		b.WriteString("\n" + helpMarkdown(cmd.Example))
+		b.WriteString("\n" + helpMarkdown(cmd.Example, inlineMarkdown))
 	}
 	if len(cmd.Aliases) > 0 {
 		fmt.Fprintf(b, "\nAlso named `%s`.\n", strings.Join(cmd.Aliases, "`, `"))
@@ -129,6 +131,27 @@ func shownFlags(cmd *cobra.Command) (all []*pflag.Flag) {
 	return all
 }
 
+// documented reports whether a command has a section in the page.
+func documented(cmd *cobra.Command) bool {
+	return cmd.IsAvailableCommand() && cmd.Name() != "help" && cmd.Name() != "completion"
+}
+
+func cmdText(cmd *cobra.Command) string {
+	if cmd.Long != "" {
+		return cmd.Long
+	}
+	return cmd.Short + "."
+}
+
+// flagHelp returns the name of a flag's value, and its text with the default.
+func flagHelp(f *pflag.Flag) (value, help string) {
+	value, help = pflag.UnquoteUsage(f)
+	if f.DefValue != "" && f.DefValue != "false" && f.DefValue != "0" && f.DefValue != "[]" {
+		help += " (default " + f.DefValue + ")"
+	}
+	return value, help
+}
+
 func flagRow(f *pflag.Flag) string {
 	value, help := flagHelp(f)
 	name := strings.TrimSpace("--" + f.Name + " " + value)
@@ -139,26 +162,7 @@ func flagRow(f *pflag.Flag) string {
 	return fmt.Sprintf("| `%s` | %s |\n", cell(name), cell(inlineMarkdown(help)))
 }
 
-var (
-	indentedLines = regexp.MustCompile(`(?m)(^  .*\n?)+`)
-	markdownWord  = regexp.MustCompile("`[^`]+`|" + `"kingbus [^"]+"|\B--\w[\w-]*|docs/[\w/-]+\.md(#[\w-]+)?|[*<\\]`)
-)
-
-// helpMarkdown converts a help text. Its indented lines become blocks of code.
-func helpMarkdown(text string) string {
-	var parts []string
-	blocks := indentedLines.FindAllString(text, -1)
-	for i, prose := range indentedLines.Split(text, -1) {
-		if prose = strings.TrimSpace(prose); prose != "" {
-			parts = append(parts, inlineMarkdown(prose))
-		}
-		if i < len(blocks) {
-			code := strings.ReplaceAll("\n"+strings.TrimRight(blocks[i], "\n"), "\n  ", "\n")
-			parts = append(parts, "```"+code+"\n```")
-		}
-	}
-	return strings.Join(parts, "\n\n") + "\n"
-}
+var markdownWord = regexp.MustCompile("`[^`]+`|" + `"kingbus [^"]+"|\B--\w[\w-]*|docs/[\w/-]+\.md(#[\w-]+)?|[*<\\]`)
 
 // inlineMarkdown marks flags and quoted commands as code, links pages, and escapes what would be markup.
 func inlineMarkdown(text string) string {

@@ -17,16 +17,17 @@ func TestMan(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 	pages, err := filepath.Glob(filepath.Join(dir, "*.1"))
-	if err != nil || len(pages) < 15 {
+	if err != nil || len(pages) < 100 {
 		t.Fatalf("%d pages: %v", len(pages), err)
 	}
 	for page, want := range map[string][]string{
-		"kingbus.1":         {".SH EXIT CODES", `\fBkingbus\-status\fR(1)`},
-		"kingbus-serve.1":   {`\fB\-\-data\-dir\fR \fIDIR\fR`},
-		"kingbus-restore.1": {`.SH "INTO"`, `.SH "TABLE"`, `.SH "REPLAY"`, "an administrator of the source"},
-		"kingbus-source.1":  {".SH \"SWITCH\"", ".SH OPTIONS OF ALL THESE COMMANDS"},
+		"kingbus.1":                {"Exit codes:", "kingbus-status(1)"},
+		"kingbus-serve.1":          {"--data-dir", "KINGBUS_DATA_DIR"},
+		"kingbus-restore-table.1":  {"'DATABASE.*'", "an administrator of the source"},
+		"kingbus-restore-replay.1": {"ON *.*:"},
+		"kingbus-source-switch.1":  {"kingbus source switch db2 --dry-run"},
 	} {
-		text := string(read(t, filepath.Join(dir, page)))
+		text := strings.ReplaceAll(string(read(t, filepath.Join(dir, page))), `\&`, "") // roff prints nothing for it
 		for _, w := range want {
 			if !strings.Contains(text, w) {
 				t.Errorf("%s has no %s", page, w)

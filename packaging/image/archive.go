@@ -4,95 +4,90 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 	"strings"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	"github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// The archive is an OCI image layout in a tar file. docker load reads manifest.json instead, if its
-// version is older than 25.
-//
-//	oci-layout             the version of the layout
-//	index.json             the manifest, and the name of the image
-//	manifest.json          the same for Docker
-//	blobs/sha256/DIGEST    the manifest, the configuration, and the layer
-
-const (
-	typeManifest = "application/vnd.oci.image.manifest.v1+json"
-	typeConfig   = "application/vnd.oci.image.config.v1+json"
-	typeLayer    = "application/vnd.oci.image.layer.v1.tar+gzip"
-)
-
-// descriptor refers to a blob.
-type descriptor struct {
-	MediaType   string            `json:"mediaType"`
-	Digest      string            `json:"digest"`
-	Size        int64             `json:"size"`
-	Annotations map[string]string `json:"annotations,omitempty"`
-}
-
-type rootfs struct {
-	Type    string   `json:"type"`
-	DiffIDs []string `json:"diff_ids"`
-}
-
-type imageConfig struct {
-	Created      string `json:"created"`
-	Architecture string `json:"architecture"`
-	OS           string `json:"os"`
-	Config       config `json:"config"`
-	RootFS       rootfs `json:"rootfs"`
-}
-
-type manifest struct {
-	SchemaVersion int          `json:"schemaVersion"`
-	MediaType     string       `json:"mediaType"`
-	Config        descriptor   `json:"config"`
-	Layers        []descriptor `json:"layers"`
-
-	Annotations map[string]string `json:"annotations,omitempty"`
-}
-
-type index struct {
-	SchemaVersion int          `json:"schemaVersion"`
-	Manifests     []descriptor `json:"manifests"`
-}
-
-type dockerManifest struct {
-	Config   string
-	RepoTags []string
-	Layers   []string
-}
-
-// write writes the archive.
+// write writes an OCI image layout as a tar file. It adds manifest.json, which docker load reads if its version is
+// older than 25.
 func (im *image) write(out io.Writer) error {
-	layer, err := im.layer()
+	built, err := im.build()
 	if err != nil {
 		return err
 	}
-	var packed bytes.Buffer
-	z := gzip.NewWriter(&packed)
-	_, err = z.Write(layer)
+	manifest, err := built.Manifest()
 	if err != nil {
 		return err
 	}
-	if err := z.Close(); err != nil {
+	dir, err := os.MkdirTemp("", "image-")
+	if err != nil {
 		return err
 	}
-	w := &archive{im: im, out: tar.NewWriter(out)}
-	layers := []descriptor{w.blob(typeLayer, packed.Bytes())}
-	conf := w.json(typeConfig, imageConfig{
-		Created: im.created.Format("2006-01-02T15:04:05Z"), Architecture: im.arch, OS: "linux", Config: im.config,
-		RootFS: rootfs{"layers", []string{digest(layer)}},
+	defer func() { _ = os.RemoveAll(dir) }()
+	name, annotations := im.names()
+	index := mutate.AppendManifests(empty.Index,
+		mutate.IndexAddendum{Add: built, Descriptor: v1.Descriptor{Annotations: annotations}})
+	files, err := layout.Write(dir, index)
+	if err != nil {
+		return err
+	}
+	docker, err := json.Marshal(tarball.Manifest{{
+		Config: blobPath(manifest.Config), RepoTags: []string{name}, Layers: []string{blobPath(manifest.Layers[0])},
+	}})
+	if err != nil {
+		return err
+	}
+	if err := files.WriteFile("manifest.json", docker, 0o644); err != nil {
+		return err
+	}
+	return im.pack(out, os.DirFS(dir))
+}
+
+func blobPath(d v1.Descriptor) string { return path.Join("blobs", d.Digest.Algorithm, d.Digest.Hex) }
+
+// build returns the image with its layer and its configuration.
+func (im *image) build() (v1.Image, error) {
+	root, err := im.layer()
+	if err != nil {
+		return nil, err
+	}
+	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(root)), nil }
+	layer, err := tarball.LayerFromOpener(open, tarball.WithMediaType(types.OCILayer),
+		tarball.WithCompressionLevel(gzip.DefaultCompression), tarball.WithCompressedCaching)
+	if err != nil {
+		return nil, err
+	}
+	created := v1.Time{Time: im.created}
+	built := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
+	built, err = mutate.ConfigFile(built, &v1.ConfigFile{
+		Created: created, Architecture: im.arch, OS: "linux", Config: im.config, RootFS: v1.RootFS{Type: "layers"},
 	})
-	m := w.json(typeManifest, manifest{2, typeManifest, conf, layers,
-		map[string]string{"org.opencontainers.image.version": im.version}})
-	name := im.name
+	if err != nil {
+		return nil, err
+	}
+	built, err = mutate.Append(built, mutate.Addendum{Layer: layer, History: v1.History{Created: created}})
+	if err != nil {
+		return nil, err
+	}
+	return mutate.Annotations(built, map[string]string{"org.opencontainers.image.version": im.version}).(v1.Image), nil
+}
+
+// names returns the name of the image for Docker, and the annotations that name it for other programs.
+func (im *image) names() (name string, annotations map[string]string) {
+	name = im.name
 	_, tag, tagged := strings.Cut(path.Base(name), ":")
 	if !tagged { // docker load refuses a name without a tag
 		name, tag = name+":latest", "latest"
@@ -101,15 +96,31 @@ func (im *image) write(out io.Writer) error {
 	if !strings.Contains(full, "/") {
 		full = "docker.io/library/" + full // the name that Docker and containerd give it
 	}
-	m.Annotations = map[string]string{"org.opencontainers.image.ref.name": tag, "io.containerd.image.name": full}
-	w.file("index.json", marshal(index{2, []descriptor{m}}))
-	docker := dockerManifest{blobPath(conf), []string{name}, []string{blobPath(layers[0])}}
-	w.file("manifest.json", marshal([]dockerManifest{docker}))
-	w.file("oci-layout", []byte(`{"imageLayoutVersion":"1.0.0"}`))
-	if w.err != nil {
-		return w.err
+	return name, map[string]string{"org.opencontainers.image.ref.name": tag, "io.containerd.image.name": full}
+}
+
+// pack writes files as a tar file. Unlike tar.Writer.AddFS, it records neither their owners nor their times.
+func (im *image) pack(out io.Writer, files fs.FS) error {
+	w := tar.NewWriter(out)
+	err := fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		content, err := fs.ReadFile(files, name)
+		if err != nil {
+			return err
+		}
+		header := &tar.Header{Name: name, Size: int64(len(content)), Mode: 0o644, ModTime: im.created}
+		if err := w.WriteHeader(header); err != nil {
+			return err
+		}
+		_, err = w.Write(content)
+		return err
+	})
+	if err != nil {
+		return err
 	}
-	return w.out.Close()
+	return w.Close()
 }
 
 // layer returns the root of the image as a tar file.
@@ -175,41 +186,4 @@ func (im *image) layer() ([]byte, error) {
 	}
 	err := w.Close()
 	return b.Bytes(), err
-}
-
-// archive writes the files of the archive. It keeps the first error.
-type archive struct {
-	im  *image
-	out *tar.Writer
-	err error
-}
-
-func (w *archive) file(name string, content []byte) {
-	if w.err == nil {
-		h := tar.Header{Name: name, Size: int64(len(content)), Mode: 0o644, ModTime: w.im.created}
-		w.err = w.out.WriteHeader(&h)
-	}
-	if w.err == nil {
-		_, w.err = w.out.Write(content)
-	}
-}
-
-func (w *archive) blob(mediaType string, content []byte) descriptor {
-	d := descriptor{MediaType: mediaType, Digest: digest(content), Size: int64(len(content))}
-	w.file(blobPath(d), content)
-	return d
-}
-
-func (w *archive) json(mediaType string, v any) descriptor { return w.blob(mediaType, marshal(v)) }
-
-func blobPath(d descriptor) string { return "blobs/" + strings.Replace(d.Digest, ":", "/", 1) }
-
-func digest(content []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(content)) }
-
-func marshal(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic(err) // these types can always be encoded
-	}
-	return b
 }

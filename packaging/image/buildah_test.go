@@ -17,6 +17,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
 // TestBuildah builds the Dockerfile with buildah, compares the image with that of `make image`, and runs
@@ -52,7 +55,7 @@ func TestBuildah(t *testing.T) {
 	for _, layer := range got.layers {
 		extract(t, layer, root)
 	}
-	var conf imageConfig
+	var conf v1.ConfigFile
 	if err := json.Unmarshal(got.config, &conf); err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +110,7 @@ type loaded struct {
 func load(t *testing.T, archive string) loaded {
 	t.Helper()
 	files := untar(t, bytes.NewReader(read(t, archive)))
-	var images []dockerManifest
+	var images tarball.Manifest
 	if err := json.Unmarshal(files["manifest.json"], &images); err != nil || len(images) != 1 {
 		t.Fatalf("manifest.json of %s: %v: %s", archive, err, files["manifest.json"])
 	}

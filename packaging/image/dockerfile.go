@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
 // image is an image with one layer.
@@ -15,33 +17,13 @@ type image struct {
 	created    time.Time
 	source     string // the folder for /src
 	copies     []fileCopy
-	config     config
+	config     v1.Config
 }
 
 // fileCopy is a file, or an empty folder, that the image gets.
 type fileCopy struct {
 	from, to string
 	uid, gid int
-}
-
-// config is the part of the image's configuration that the Dockerfile sets. Healthcheck is an
-// extension of Docker. Other programs ignore it.
-type config struct {
-	User         string              `json:"User,omitempty"`
-	ExposedPorts map[string]struct{} `json:"ExposedPorts,omitempty"`
-	Env          []string            `json:"Env,omitempty"`
-	Entrypoint   []string            `json:"Entrypoint,omitempty"`
-	Cmd          []string            `json:"Cmd,omitempty"`
-	Volumes      map[string]struct{} `json:"Volumes,omitempty"`
-	StopSignal   string              `json:"StopSignal,omitempty"`
-	Healthcheck  *healthcheck        `json:"Healthcheck,omitempty"`
-}
-
-type healthcheck struct {
-	Test        []string
-	Interval    time.Duration
-	Timeout     time.Duration
-	StartPeriod time.Duration
 }
 
 // parse reads the last stage of a Dockerfile. It knows the instructions that kingbus needs, and
@@ -57,7 +39,7 @@ func parse(text string) (*image, error) {
 		}
 		name, rest, _ := strings.Cut(line, " ")
 		if name == "FROM" {
-			im = &image{config: config{ExposedPorts: map[string]struct{}{}, Volumes: map[string]struct{}{}}}
+			im = &image{config: v1.Config{ExposedPorts: map[string]struct{}{}, Volumes: map[string]struct{}{}}}
 			if rest != "scratch" {
 				im = nil // another stage
 			}
@@ -100,7 +82,7 @@ func (im *image) instruct(name, rest string) error {
 	case "CMD":
 		return json.Unmarshal([]byte(rest), &c.Cmd)
 	case "HEALTHCHECK":
-		return c.check(rest)
+		return setHealthcheck(c, rest)
 	default:
 		return fmt.Errorf("packaging/image does not know this instruction")
 	}
@@ -135,12 +117,12 @@ func (im *image) copy(words []string) error {
 	return nil
 }
 
-func (c *config) check(rest string) error {
+func setHealthcheck(c *v1.Config, rest string) error {
 	flags, command, found := strings.Cut(rest, "CMD ")
 	if !found {
 		return fmt.Errorf("there is no CMD")
 	}
-	h := &healthcheck{}
+	h := &v1.HealthConfig{}
 	times := map[string]*time.Duration{
 		"--interval": &h.Interval, "--timeout": &h.Timeout, "--start-period": &h.StartPeriod,
 	}

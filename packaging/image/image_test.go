@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
 
 	"kingbus/test/kit/child"
 	"kingbus/test/kit/need"
@@ -69,14 +72,16 @@ func untar(t *testing.T, r io.Reader) map[string][]byte {
 	}
 }
 
+func digest(content []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(content)) }
+
 // unpack follows the descriptors of an archive to the layer, and checks every digest. It unpacks the
 // layer into root, with the owners in it, and returns the configuration.
-func unpack(t *testing.T, text []byte, root string) config {
+func unpack(t *testing.T, text []byte, root string) v1.Config {
 	t.Helper()
 	files := untar(t, bytes.NewReader(text))
-	blob := func(d descriptor, v any) []byte {
+	blob := func(d v1.Descriptor, v any) []byte {
 		b := files[blobPath(d)]
-		if digest(b) != d.Digest || int64(len(b)) != d.Size {
+		if digest(b) != d.Digest.String() || int64(len(b)) != d.Size {
 			t.Fatalf("the blob of %+v has %d bytes and %s", d, len(b), digest(b))
 		}
 		if v != nil {
@@ -86,9 +91,9 @@ func unpack(t *testing.T, text []byte, root string) config {
 		}
 		return b
 	}
-	var top index
-	var m manifest
-	var conf imageConfig
+	var top v1.IndexManifest
+	var m v1.Manifest
+	var conf v1.ConfigFile
 	if err := json.Unmarshal(files["index.json"], &top); err != nil || len(top.Manifests) != 1 {
 		t.Fatalf("index.json: %v: %s", err, files["index.json"])
 	}
@@ -99,7 +104,7 @@ func unpack(t *testing.T, text []byte, root string) config {
 		t.Fatal(err)
 	}
 	layer, err := io.ReadAll(z)
-	if err != nil || digest(layer) != conf.RootFS.DiffIDs[0] {
+	if err != nil || digest(layer) != conf.RootFS.DiffIDs[0].String() {
 		t.Fatalf("the layer has %s, and %s in the configuration: %v", digest(layer), conf.RootFS.DiffIDs[0], err)
 	}
 	extract(t, layer, root)
@@ -144,7 +149,7 @@ func TestContainer(t *testing.T) {
 }
 
 // runContainer runs an unpacked image: as its user, with a read-only root, and as process 1.
-func runContainer(t *testing.T, root string, conf config) {
+func runContainer(t *testing.T, root string, conf v1.Config) {
 	t.Helper()
 	if err := errors.Join(os.Chmod(root, 0o755), os.Mkdir(filepath.Join(root, "proc"), 0o755)); err != nil {
 		t.Fatal(err)
@@ -260,5 +265,35 @@ func TestNameWithoutTag(t *testing.T) {
 	}
 	if got := untar(t, &text)["manifest.json"]; !bytes.Contains(got, []byte(`["localhost:5000/kingbus:latest"]`)) {
 		t.Errorf("manifest.json is %s", got)
+	}
+}
+
+// TestReproducible: the archive depends neither on the umask, nor on the times of the files or of the build.
+func TestReproducible(t *testing.T) {
+	write := func(umask int) []byte {
+		defer syscall.Umask(syscall.Umask(umask))
+		im := &image{name: "kingbus:test", created: time.Unix(1e9, 0), source: t.TempDir()}
+		im.copies = []fileCopy{{from: "/src/kingbus", to: "/bin/kingbus"}}
+		if err := os.WriteFile(filepath.Join(im.source, "kingbus"), []byte("program"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		var text bytes.Buffer
+		if err := im.write(&text); err != nil {
+			t.Fatal(err)
+		}
+		return text.Bytes()
+	}
+	first := write(0o022)
+	if !bytes.Equal(first, write(0o077)) {
+		t.Error("two archives of the same files differ")
+	}
+	for in := tar.NewReader(bytes.NewReader(first)); ; {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		if err != nil || h.ModTime.Unix() != 1e9 || h.Uname != "" {
+			t.Fatalf("%+v, %v", h, err)
+		}
 	}
 }
