@@ -21,7 +21,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/settings/config"
 	"kingbus/test/kit/wait"
 )
 
@@ -35,8 +34,10 @@ type surface map[string]bool
 
 func (s surface) add(format string, args ...any) { s[fmt.Sprintf(format, args...)] = true }
 
-// TestSurface: whatever earlier releases offered still exists. testdata/surface/changed.txt lists the
-// exceptions, each with its reason.
+// releasedSurface is the recorded surface of 0.9.0.
+const releasedSurface = "37f49e19.txt"
+
+// TestSurface: whatever 0.9.0 offered still exists, unless the upgrade steps name the change.
 func TestSurface(t *testing.T) {
 	t.Parallel()
 	now := surfaceOf(t, filepath.Join("..", ".."), os.Args[0])
@@ -49,33 +50,35 @@ func TestSurface(t *testing.T) {
 		return
 	}
 	now.addHidden(rootCommand(cli.Process{Stdout: io.Discard, Stderr: io.Discard}))
-	changed := map[string]bool{} // whether an exception is needed
-	for _, line := range surfaceLines(t, "changed.txt") {
-		changed[line] = false
+	released, changed := surfaceLines(t, releasedSurface), announcedChanges(t)
+	if len(released) < 1000 {
+		t.Errorf("%s: only %d lines", releasedSurface, len(released))
 	}
-	for _, release := range []string{
-		"00c2ead", "8913496", "7d8d7cd1", "6adc258d", "eb06ca6f", "37f32b75", "f938cb41", "58629754", "37f49e19",
-	} {
-		lines := surfaceLines(t, release+".txt")
-		if len(lines) < 1000 {
-			t.Errorf("%s: only %d lines", release, len(lines))
-		}
-		for _, line := range lines {
-			_, known := changed[line]
-			switch {
-			case now[line]:
-			case known:
-				changed[line] = true
-			default:
-				t.Errorf("%s had this, and it is gone or has changed: %s", release, line)
-			}
+	for _, line := range released {
+		if !now[line] && !slices.Contains(changed, line) {
+			t.Errorf("0.9.0 had this, and it is gone or has changed: %s", line)
 		}
 	}
-	for line, needed := range changed {
-		if !needed {
+	for _, line := range changed {
+		if now[line] || !slices.Contains(released, line) {
 			t.Errorf("changed.txt has an exception that is not needed: %s", line)
 		}
 	}
+}
+
+// announcedChanges returns the exceptions in changed.txt. It requires that the upgrade steps name each of them.
+func announcedChanges(t *testing.T) (changed []string) {
+	t.Helper()
+	_, steps, _ := strings.Cut(string(read(t, "../../docs/upgrade-steps.md")), "\n## Steps for ")
+	steps, _, _ = strings.Cut(steps, "\n## ")
+	for _, line := range surfaceLines(t, "changed.txt") {
+		exception, words, _ := strings.Cut(line, " => ")
+		if words == "" || !strings.Contains(steps, words) {
+			t.Errorf("the upgrade steps for this release lack the words %q about: %s", words, exception)
+		}
+		changed = append(changed, exception)
+	}
+	return changed
 }
 
 // surfaceLines reads a file of testdata/surface without its comments.
@@ -138,7 +141,7 @@ func tableRows(page string) (rows [][]string) {
 
 var (
 	helpCommand = regexp.MustCompile(`(?m)^  ([a-z-]+) +[A-Z]`)
-	helpFlag    = regexp.MustCompile(`(?m)^ +(?:-(\w), )?--([\w-]+)`)
+	helpFlag    = regexp.MustCompile(`(?m)^  (?:-(\w), | {4})--([\w-]+)`)
 	helpCode    = regexp.MustCompile(`(?m)^  (\d)  `)
 )
 
@@ -179,9 +182,6 @@ func (s surface) addHidden(cmd *cobra.Command) {
 	})
 	for _, c := range cmd.Commands() {
 		s.addHidden(c)
-	}
-	for _, f := range config.Former() {
-		s.add("setting --%s `%s` default `%s`", f.Key, f.Env(), f.Default)
 	}
 }
 
@@ -276,7 +276,7 @@ type apiSchema struct {
 func (s surface) addAPI(api *openAPI) {
 	for path, operations := range api.Paths {
 		for method, op := range operations {
-			if op.Internal && *recordSurface != "" { // what was released before the mark stays guarded
+			if op.Internal {
 				continue
 			}
 			at := strings.ToUpper(method) + " " + path

@@ -2,6 +2,7 @@ package main
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,19 +15,18 @@ import (
 	"kingbus/internal/storage/stream"
 )
 
-// TestNewSettings: the status must name each setting with which an earlier release would not start.
+// TestNewSettings: the status must name each setting with which 0.9.0 would not start.
 func TestNewSettings(t *testing.T) {
-	for commit, format := range map[string]uint16{"37f32b75": 8, "f938cb41": 9, "58629754": 10, "37f49e19": 11} {
-		released := string(read(t, "testdata/surface/"+commit+".txt"))
-		for _, s := range config.Settings() {
-			flag := " --" + s.Key
-			if s.Secret {
-				flag += "-file"
-			}
-			known := strings.Contains(released, "kingbus serve"+flag+"\n")
-			if since := config.Since(s.Key); !s.Command && known != (since <= format) {
-				t.Errorf("config.Since(%q) is %d; the release of format %d knows it: %v", s.Key, since, format, known)
-			}
+	const format = 11
+	released := surfaceLines(t, releasedSurface)
+	for _, s := range config.Settings() {
+		flag := "flag kingbus serve --" + s.Key
+		if s.Secret {
+			flag += "-file"
+		}
+		known := slices.Contains(released, flag)
+		if since := config.Since(s.Key); !s.Command && known != (since <= format) {
+			t.Errorf("config.Since(%q) is %d; 0.9.0 knows it: %v", s.Key, since, known)
 		}
 	}
 }

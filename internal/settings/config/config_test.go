@@ -231,7 +231,7 @@ func TestErrors(t *testing.T) {
 			[]string{"KINGBUS_INITIAL_CLUSTER", "HOST:PORT"}},
 		{"wildcard of a member", Input{Flags: map[string]string{"initial-cluster": "n1=0.0.0.0:1"}},
 			[]string{"not the address of one machine"}},
-		{"short", Input{Flags: map[string]string{"election-timeout": "1ms"}}, []string{"election-timeout", "between"}},
+		{"short", Input{Flags: map[string]string{"election-timeout": "49ms"}}, []string{"election-timeout", "between"}},
 	} {
 		_, err := Load(tc.in)
 		if err == nil {
@@ -450,33 +450,6 @@ func TestDefaultOfChart(t *testing.T) {
 		c, err := Load(Input{Environ: []string{"DEFAULT_MYSQL_ADVERTISE=chart:1", more}})
 		if err != nil || c.MySQLAdvertise != want {
 			t.Errorf("with %s: %+v, %v", more, c, err)
-		}
-	}
-}
-
-// TestFormerSettings: settings that earlier releases had are accepted wherever they can be, with a
-// warning. They must not stop a node after an upgrade.
-func TestFormerSettings(t *testing.T) {
-	file := write(t, "former.yaml", "data-dir: d\nheartbeat: 200ms\n", 0o600)
-	for name, in := range map[string]Input{
-		"flag":     {Flags: map[string]string{"data-dir": "d", "heartbeat": "200ms"}},
-		"variable": {Flags: map[string]string{"data-dir": "d"}, Environ: []string{"KINGBUS_HEARTBEAT=200ms"}},
-		"file":     {File: file},
-	} {
-		c, err := Load(in)
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
-			continue
-		}
-		warnings, err := c.CheckServe()
-		if err != nil || !strings.Contains(strings.Join(warnings, "\n"), "the setting heartbeat has no effect") {
-			t.Errorf("%s: %q, %v", name, warnings, err)
-		}
-	}
-	for given, warnings := range map[string]int{"10ms": 1, "50ms": 0} {
-		c, err := Load(Input{Flags: map[string]string{"data-dir": "d", "election-timeout": given}})
-		if err != nil || c.Peers.Election != 50*time.Millisecond || len(c.warnings) != warnings {
-			t.Errorf("election timeout %s: %v, %q, %v", given, c.Peers.Election, c.warnings, err)
 		}
 	}
 }

@@ -25,10 +25,9 @@ type fileValue struct {
 
 // settingsFile is a parsed YAML file.
 type settingsFile struct {
-	name     string
-	text     string
-	values   map[string]fileValue
-	newForms []string // the keys with a null or a list that the previous release refuses
+	name   string
+	text   string
+	values map[string]fileValue
 }
 
 // explain returns an error about the value of a key.
@@ -187,16 +186,13 @@ func (f *settingsFile) add(k ast.MapKeyNode, v ast.Node) error {
 		}
 	}
 	switch {
-	case setting.Key == "" && !isFormer(key):
+	case setting.Key == "":
 		return f.errorAt(line, fmt.Sprintf("%q is not a setting%s", key, suggest(key, names)))
 	case setting.Secret:
 		return f.secretAt(line, setting)
 	}
 	if _, twice := f.values[key]; twice {
 		return f.errorAt(line, fmt.Sprintf("%s is set twice", key))
-	}
-	if isNewNode(setting, v) {
-		f.newForms = append(f.newForms, key)
 	}
 	if v.GetToken().Type == token.NullType { // null or ~. A key without any value is more likely a mistake.
 		return nil

@@ -48,6 +48,9 @@ func (s Setting) hasParts() bool {
 
 const envPrefix = "KINGBUS_"
 
+// minElection is the shortest election timeout, because a node counts twelve ticks in that time.
+const minElection = 50 * time.Millisecond
+
 // userPrefix begins the names of the users' own variables. No setting may have it.
 const userPrefix = envPrefix + "USER_"
 
@@ -197,7 +200,8 @@ func peerSettings() []Setting {
 			Help: "how long the leader may be silent before the others elect a new one; it sends four " +
 				"heartbeats in that time. If its process ends, they do not wait. More for a slow network, and the " +
 				"same on all nodes",
-			set: electionTimeout,
+			set: input.DurationField(func(c *Config) *time.Duration { return &c.Peers.Election },
+				minElection, 10*time.Minute),
 		},
 	})
 }

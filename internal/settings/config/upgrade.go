@@ -2,19 +2,15 @@ package config
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/goccy/go-yaml/ast"
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
 )
 
-// spellingsSince is the data format of the first release that accepts lists, nulls, other spellings of values, and
-// the user's own variables. That release also added the URLs for notifications.
-const spellingsSince = 9
+// wayBack is the data format of 0.9.0, the oldest release to which a cluster can return.
+const wayBack = 11
 
 // sourceTLS is a setting of the nodes that is much older than its variable.
 const sourceTLS = "source-tls"
@@ -36,31 +32,21 @@ func (c *Config) Newer(format uint16) (out []string) {
 }
 
 // readUpgrade sets HoldFormat and newer. A wrong hold is an error, because the node would end the way back.
-func (c *Config) readUpgrade(environ []string, file *settingsFile) error {
-	add := func(since uint16, text string) { c.newer = append(c.newer, novelty{max(since, spellingsSince), text}) }
+func (c *Config) readUpgrade(environ []string) error {
+	add := func(since uint16, text string) { c.newer = append(c.newer, novelty{since, text}) }
 	for i, s := range Settings() {
 		switch origin, since := c.given[i].Origin, Since(s.Key); {
-		case slices.Contains(file.newForms, s.Key) && file.values[s.Key].text != "": // its removal would admit all
-			add(since, fmt.Sprintf("the spelling of %s (%s:%d; keep the values, in one line with "+
-				"commas and without brackets)", s.Key, file.name, file.values[s.Key].line))
-		case slices.Contains(file.newForms, s.Key):
-			add(since, "the list or null of "+s.Key+" ("+file.name+")")
 		case origin == OriginDefault:
-		case valueSince(s.Key, c.texts[s.Key]) > spellingsSince:
+		case valueSince(s.Key, c.texts[s.Key]) > wayBack:
 			add(valueSince(s.Key, c.texts[s.Key]), "the value of "+s.Key+" ("+origin+")")
 		case s.Key == sourceTLS && !c.Variables.SourceTLS.Named():
 			add(formats.Permissions, "the value auto of "+s.Key+" ("+origin+")")
 		case since > 0:
 			add(since, s.Key+" ("+origin+")")
-		case olderText(s, c.texts[s.Key]) != "":
-			add(since, "the spelling of "+s.Key+" ("+origin+"; write "+olderText(s, c.texts[s.Key])+")")
 		}
 	}
 	for _, kv := range environ {
-		switch name, text, _ := strings.Cut(kv, "="); {
-		case strings.HasPrefix(name, userPrefix):
-			add(spellingsSince, "$"+name)
-		case name == formats.HoldEnv && text != "":
+		if name, text, _ := strings.Cut(kv, "="); name == formats.HoldEnv && text != "" {
 			format, err := strconv.ParseUint(strings.TrimSpace(text), 10, 16)
 			if err != nil || format < formats.Settings || format > formats.Newest {
 				return fmt.Errorf("%s=%.20q: give the data format that `kingbus version` printed before the upgrade, "+
@@ -72,14 +58,10 @@ func (c *Config) readUpgrade(environ []string, file *settingsFile) error {
 	return nil
 }
 
-// Since returns the data format of the first release that has a setting. It returns 0 for the settings of 0.6.0,
-// which is the oldest release from which an upgrade can be held.
+// Since returns the data format of the first release that has a setting, or 0 if 0.9.0 has it.
 func Since(key string) uint16 {
-	if slices.Contains(URLKeys(), strings.TrimSuffix(key, "-file")) {
-		return spellingsSince
-	}
 	for _, v := range formats.Variables() {
-		if v.Key() == key && v.Since >= spellingsSince && key != sourceTLS {
+		if v.Key() == key && v.Since > wayBack && key != sourceTLS {
 			return v.Since
 		}
 	}
@@ -94,25 +76,4 @@ func valueSince(key, text string) uint16 {
 		}
 	}
 	return 0
-}
-
-// isNewNode reports whether 0.6.0 refuses the type of a value in the file.
-func isNewNode(s Setting, value ast.Node) bool {
-	list, isList := value.(*ast.SequenceNode)
-	return value.Type() == ast.NullType ||
-		isList && (len(list.Values) == 0 || len(list.Values) > 1 && s.Value == "NETWORKS")
-}
-
-// olderText returns the spelling of a value that 0.6.0 needs, or "" if it accepts text.
-func olderText(s Setting, text string) string {
-	if s.Key == "audit-log" {
-		var c Config
-		if _, err := input.Bool(text); err == nil && setAuditLog(&c, text) == nil && c.AuditLog != input.Word(text) {
-			return c.AuditLog
-		}
-	}
-	if digits := input.Digits(text); digits != text && slices.Contains([]string{"N", "SIZE", "LEVEL"}, s.Value) {
-		return digits
-	}
-	return ""
 }

@@ -37,12 +37,6 @@ func SettingFlagsOr(cmd *cobra.Command, p Process, fallback string, keys ...stri
 			f.NoOptDefVal = "true"
 		}
 	}
-	for _, s := range config.Former() {
-		if len(keys) == 0 {
-			values[s.Key] = &flagValue{kind: s.Value}
-			flags.VarPF(values[s.Key], s.Key, "", s.Help).Hidden = true
-		}
-	}
 	return func() (*config.Config, error) {
 		in := config.Input{Flags: map[string]string{}, Environ: p.Environ, File: *file, Fallback: fallback}
 		for key, v := range values {
