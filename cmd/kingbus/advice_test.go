@@ -125,6 +125,8 @@ func faultOf(root *cobra.Command, command string, complete bool) string {
 		return ""
 	case cmd.HasSubCommands() && len(args) > 0 && !strings.Contains(args[0], unknownPart):
 		return "no such command"
+	case cmd.CommandPath() == "kingbus restore" && strings.Contains(command, " --archive"):
+		return "it needs into, table or replay"
 	case cmd.Name() == "purge" && !cmd.Flags().Changed("to") && !cmd.Flags().Changed("before"):
 		return "it needs --to or --before"
 	case cmd.CommandPath() == "kingbus config set" && len(args) > 0:

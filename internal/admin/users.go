@@ -49,7 +49,10 @@ func (s *Server) user(a account.Account) api.User {
 
 // changedAccount applies a change to an account.
 func (s *Server) changedAccount(a account.Account, c api.UserChange) (account.Account, error) {
-	err := cmp.Or(s.changeLogin(&a, c, s.cfg.Users.Table()), changeGrants(&a, c))
+	err := s.changeLogin(&a, c, s.cfg.Users.Table())
+	if err == nil {
+		err = changeGrants(&a, c)
+	}
 	if err = cmp.Or(err, a.Check()); err != nil {
 		return a, &failure{code: api.CodeBadRequest, err: err}
 	}

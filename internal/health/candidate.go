@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
-	"strings"
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/gtid"
@@ -181,10 +180,4 @@ func replicaWriters(c *Case) Findings {
 // mostNames limits the names in a finding.
 const mostNames = 20
 
-// some returns the first names of a list.
-func some(names []string) string {
-	if len(names) > mostNames {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:mostNames], ", "), len(names)-mostNames)
-	}
-	return strings.Join(names, ", ")
-}
+func some(names []string) string { return input.Some(names, mostNames) }

@@ -1,8 +1,6 @@
 package health
 
 import (
-	"strings"
-
 	"kingbus/internal/base/input"
 	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/instance"
@@ -134,8 +132,8 @@ func crashedTables(c *Case) Findings {
 		return nil
 	}
 	f := Finding{ID: CrashedTables, Server: c.Name, Detail: c.NonTransactional, Text: CrashedWith(c.NonTransactional)}
-	tables := strings.Split(strings.TrimSuffix(c.NonTransactional, MoreTables), ", ")
-	flags := tableFlags(distrust.CrashedScope(c.NonTransactional))
+	scope := crashedScope(c.Records)
+	flags := tableFlags(scope)
 	if c.Source == nil {
 		f.Next = "it is the source now, so check these rows with your application. " + c.compareAdvice(flags) +
 			". If the finding stays, run `" + f.AcceptCommand() + "`"
@@ -147,10 +145,26 @@ func crashedTables(c *Case) Findings {
 	f.Next += "run `" + CompareCommand(c.Name) + flags + "`, which ends this finding if the tables are equal. If " +
 		"you have checked them yourself, run `" + f.AcceptCommand() + "`. If they differ, or if a corrupt table " +
 		"stops its replication, "
-	if c.MariaDB() {
+	switch {
+	case c.MariaDB():
 		f.Next += c.replaceData() + ", and compare again"
-	} else {
-		f.Next += convert(tables) + ", and " + c.replaceData()
+	case scope.More:
+		f.Next += "convert all tables without transactions to InnoDB on the source, and " + c.replaceData()
+	default:
+		f.Next += convert(scope.Tables) + ", and " + c.replaceData()
 	}
 	return Findings{f}
+}
+
+// crashedScope returns the tables that a crash may have left half changed, by the open records of a server.
+func crashedScope(records []distrust.Record) (scope distrust.Scope) {
+	for _, r := range records {
+		if r.Reason == distrust.Crashed {
+			scope = scope.Join(r.Scope)
+		}
+	}
+	if scope.Empty() { // a record needs the UUID of the server
+		return distrust.AllTables
+	}
+	return scope
 }

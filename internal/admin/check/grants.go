@@ -3,9 +3,7 @@ package check
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/health"
@@ -59,7 +57,7 @@ func (f *findings) grants(s Servers) {
 			f.block(health.Finding{
 				ID: "grants_need_row", Server: server.Name, Goals: goals(health.CDC),
 				Text: "its binlog_format is " + format + ", and a change in statement format stops each client with " +
-					"table grants: " + firstOf(partial, ", "),
+					"table grants: " + input.Some(partial, mostNames),
 				Next: "set binlog_format to ROW, and let the applications connect again",
 			})
 		}
@@ -102,13 +100,14 @@ func (f *findings) readsLogin(a Grantee) {
 		f.warn(health.Finding{
 			ID: "reads_login_wide", Goals: cdc, Next: "revoke these privileges, and " + create,
 			Text: login + " can read more than the table grants. At " + a.Login.Address + ", it has " +
-				firstOf(a.Login.Excess, "; "),
+				input.Some(a.Login.Excess, mostNames),
 		})
 	}
 	if len(a.Login.Unreadable) > 0 {
 		f.warn(health.Finding{
 			ID: "reads_login_narrow", Goals: cdc, Next: create,
-			Text: login + " has no SELECT on " + firstOf(a.Login.Unreadable, ", ") + ", so a snapshot may lack tables",
+			Text: login + " has no SELECT on " + input.Some(a.Login.Unreadable, mostNames) +
+				", so a snapshot may lack tables",
 		})
 	}
 }
@@ -135,16 +134,10 @@ func (f *findings) hiddenParents(a account.Account, g Grants) {
 		f.warn(health.Finding{
 			ID: "hidden_parents", Goals: goals(health.CDC), Next: "grant the parent tables, too",
 			Text: "the account " + a.Name() + " has tables with foreign keys to hidden ones, so " + harm + ": " +
-				firstOf(keys, ", "),
+				input.Some(keys, mostNames),
 		})
 	}
 }
 
-// firstOf joins the beginning of a list.
-func firstOf(list []string, separator string) string {
-	const most = 5
-	if len(list) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(list[:most], separator), len(list)-most)
-	}
-	return strings.Join(list, separator)
-}
+// mostNames limits the names in a finding about grants or tables.
+const mostNames = 5

@@ -365,7 +365,8 @@ func (f *findings) recovery(c Cluster) {
 	}
 	if a.Locked != nil {
 		f.warn(health.Finding{
-			ID: "archive_locked", Goals: recovery, Next: "give the key to `kingbus restore --archive URL`",
+			ID: "archive_locked", Goals: recovery,
+			Next: "give each restore `--archive URL`, and the key with `--archive-identity-file FILE`",
 			Text: fmt.Sprintf("no node has the private key for %d files of the archive", a.Locked.Files),
 		})
 	}

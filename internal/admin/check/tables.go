@@ -70,7 +70,7 @@ func (f *findings) unmatchedGrants(a account.Account, t Tables) {
 		f.warn(health.Finding{
 			ID: "grant_unmatched", Goals: goals(health.CDC),
 			Text: "the account " + a.Name() + " has grants that match no table of the source: " +
-				firstOf(unmatched.Strings(), ", "),
+				input.Some(unmatched.Strings(), mostNames),
 			Next: "unless the tables are yet to be created, correct the names with `kingbus user alter " +
 				input.Shell(a.User+"@"+a.Host) + " --tables LIST`, and take a new snapshot",
 		})
@@ -99,7 +99,7 @@ func (f *findings) listedTables(source string, g Grants) {
 			found.Text += "is a view" + harm
 			f.block(found)
 		case len(t.Triggers) > 0:
-			found.Text += "has triggers (" + firstOf(t.Triggers, ", ") + ")" + harm
+			found.Text += "has triggers (" + input.Some(t.Triggers, mostNames) + ")" + harm
 			f.block(found)
 		case t.Grant != nil:
 			found.Text += "it is unknown whether it has triggers, because kingbus lacks the privilege TRIGGER on it"

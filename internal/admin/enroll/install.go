@@ -179,5 +179,5 @@ func (m Machine) writeEnvironment(variables map[string]string) error {
 	if _, err := os.Lstat(path); text == nil || !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return Machine{}.replace(path, text)
+	return Machine{}.write(path, text)
 }

@@ -150,7 +150,7 @@ func (m Machine) Begin(p Progress) (undo func() error, err error) {
 	if err := os.MkdirAll(filepath.Dir(m.Settings), 0o755); err != nil {
 		return nil, err
 	}
-	return m.Finish, Machine{}.replace(m.progressFile(), text)
+	return m.Finish, Machine{}.write(m.progressFile(), text)
 }
 
 // Finish records that the command has finished.
@@ -175,32 +175,16 @@ func (m Machine) Founded() error {
 	if err != nil {
 		return err
 	}
-	return m.replace(m.Settings, []byte(text+joinLines))
+	return m.write(m.Settings, []byte(text+joinLines))
 }
 
-// replace writes a file with write, all or nothing.
-func (m Machine) replace(path string, content []byte) error {
-	tmp := path + ".new"
-	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := m.write(tmp, content); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
-	}
-	return machine.SyncDir(filepath.Dir(path))
-}
-
-// write creates a file that the service can read, and that only this process's account can change.
+// write creates or replaces a file that the service can read, and that only this process's account can change.
 func (m Machine) write(path string, content []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
+	f := machine.File{Path: path, Text: string(content), Mode: 0o600}
+	if m.Service != nil {
+		f.Mode, f.Owner = 0o640, &machine.Owner{UID: -1, GID: m.Service.GID}
 	}
-	_, err = f.Write(content)
-	return errors.Join(err, m.share(path, 0o640), f.Sync(), f.Close())
+	return f.Write()
 }
 
 // share gives the group of the service access to a file or a directory.

@@ -194,3 +194,11 @@ func TestAddressHidesPassword(t *testing.T) {
 		}
 	}
 }
+
+func TestSome(t *testing.T) {
+	for names, want := range map[string]string{"": "", "a b": "a, b", "a b c d e": "a, b and 3 more"} {
+		if got := Some(strings.Fields(names), 2); got != want {
+			t.Errorf("%q: got %q, want %q", names, got, want)
+		}
+	}
+}

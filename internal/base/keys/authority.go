@@ -9,13 +9,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
+	"kingbus/internal/base/machine"
 	"kingbus/internal/base/textfile"
 )
 
@@ -186,37 +183,12 @@ func (a *Authority) Reissue(path string, hosts []string, now time.Time) error {
 	addHosts(leaf, hosts)
 	der, err := x509.CreateCertificate(rand.Reader, leaf, a.Cert, old.PublicKey, a.key)
 	if err == nil {
-		err = ReplaceFile(path, append(certificatePEM(der), rest...))
+		err = machine.Replace(path, string(certificatePEM(der))+string(rest))
 	}
 	if err != nil {
 		return fmt.Errorf("renew %s: %w", path, err)
 	}
 	return nil
-}
-
-// ReplaceFile gives a file a new content, all or nothing. The file keeps its mode. If root calls it, the file also
-// keeps its owner, so that the service can still read it.
-func ReplaceFile(path string, text []byte) error {
-	info, err := os.Stat(path)
-	if err != nil {
-		return err
-	}
-	tmp := path + ".new"
-	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) { // left by a process that died
-		return err
-	}
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	if owner, ok := info.Sys().(*syscall.Stat_t); ok && err == nil && os.Geteuid() == 0 {
-		err = f.Chown(int(owner.Uid), int(owner.Gid))
-	}
-	if err := errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return errors.Join(os.Rename(tmp, path), syncDir(filepath.Dir(path)))
 }
 
 func certificatePEM(der []byte) []byte {

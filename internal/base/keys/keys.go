@@ -24,6 +24,7 @@ import (
 	"syscall"
 	"time"
 
+	"kingbus/internal/base/machine"
 	"kingbus/internal/base/textfile"
 )
 
@@ -158,20 +159,21 @@ func (m *Material) save(dir string) (err error) {
 		return err
 	}
 	for name, f := range files {
-		if err := writeSynced(filepath.Join(tmp, name), f); err != nil {
+		file := machine.File{Path: filepath.Join(tmp, name), Text: string(f.text), Mode: f.mode}
+		if err := file.Write(); err != nil {
 			return err
 		}
 	}
 	if err := os.Chmod(tmp, 0o755); err != nil { // everybody may read the public files
 		return err
 	}
-	if err := syncDir(tmp); err != nil {
+	if err := machine.SyncDir(tmp); err != nil {
 		return err
 	}
 	if err := os.Rename(tmp, dir); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(dir))
+	return machine.SyncDir(filepath.Dir(dir))
 }
 
 type file struct {
@@ -202,23 +204,6 @@ func (m *Material) files() (map[string]file, error) {
 		PrivateKeyFile: password,
 		PublicKeyFile:  {pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}), 0o644},
 	}, nil
-}
-
-func writeSynced(path string, content file) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, content.mode)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content.text)
-	return errors.Join(err, f.Sync(), f.Close())
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 // Load reads the material in dir. If a file or dir is missing, the error is fs.ErrNotExist. Other

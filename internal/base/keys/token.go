@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"kingbus/internal/base/machine"
 	"kingbus/internal/base/textfile"
 )
 
@@ -32,7 +33,7 @@ const MySQLPasswordFile = "mysql.pw"
 // minToken is the minimum length of a token, in characters.
 const minToken = 16
 
-// EnsureToken returns the token in dir. If there is none, it generates one. dir must exist.
+// EnsureToken returns the token in dir. If there is none, it generates one.
 func EnsureToken(dir, name string) (string, error) {
 	path := filepath.Join(dir, name)
 	token, err := ReadToken(path)
@@ -42,14 +43,7 @@ func EnsureToken(dir, name string) (string, error) {
 	var b [32]byte
 	_, _ = rand.Read(b[:]) // never fails
 	token = hex.EncodeToString(b[:])
-	tmp := path + ".new"
-	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) { // left by a process that died
-		return "", fmt.Errorf("make a token for the HTTP API: %w", err)
-	}
-	if err := writeSynced(tmp, file{[]byte(token + "\n"), 0o600}); err != nil {
-		return "", fmt.Errorf("make a token for the HTTP API: %w", err)
-	}
-	if err := errors.Join(os.Rename(tmp, path), syncDir(dir)); err != nil {
+	if err := (machine.File{Path: path, Text: token + "\n", Mode: 0o600}).Write(); err != nil {
 		return "", fmt.Errorf("make a token for the HTTP API: %w", err)
 	}
 	return token, nil

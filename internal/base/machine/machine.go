@@ -1,4 +1,4 @@
-// Package machine changes what only root may change on a machine: files below /etc, and the units of systemd.
+// Package machine changes the set-up of a machine: small files, such as those below /etc, and the units of systemd.
 package machine
 
 import (
@@ -122,6 +122,20 @@ func (f File) Write() error {
 		return err
 	}
 	return SyncDir(dir)
+}
+
+// Replace is Write for an existing file, which keeps its mode. If root calls it, the file also keeps its owner, so
+// that a service can still read it.
+func Replace(path, text string) error {
+	f, err := ReadFile(path)
+	if err != nil {
+		return err
+	}
+	if os.Geteuid() != 0 {
+		f.Owner = nil
+	}
+	f.Text = text
+	return f.Write()
 }
 
 // Remove removes a file durably. A missing file is no error.

@@ -6,7 +6,7 @@ package textfile
 
 import (
 	"bufio"
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -14,18 +14,15 @@ import (
 	"strings"
 	"unicode"
 
-	"golang.org/x/text/encoding"
 	utf "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // MaxSize is the usual limit for a file, in bytes. It has room for any bundle of certificates.
 const MaxSize = 16 << 20
 
-// mark is the byte order mark in UTF-8.
-const mark = "\ufeff"
-
-// Read returns the text of a file with at most limit bytes. It removes a byte order mark and decodes UTF-16.
-// All else stays as it is. The file may be a pipe. Errors name the file, and wrap those of the system.
+// Read returns the text of a file with at most limit bytes. See Decode for its encodings.
+// The file may be a pipe. Errors name the file, and wrap those of the system.
 func Read(path string, limit int) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -38,20 +35,23 @@ func Read(path string, limit int) (string, error) {
 // ReadAll is Read for an open file. name is for errors.
 func ReadAll(r io.Reader, name string, limit int) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
-	switch {
-	case err != nil:
+	if err := cmp.Or(err, checkSize(b, name, limit)); err != nil {
 		return "", err
-	case len(b) > limit:
-		return "", fmt.Errorf("%s is too large, with more than %d bytes: check that it is the right file", name, limit)
-	case bytes.HasPrefix(b, []byte("\xff\xfe\x00\x00")), bytes.HasPrefix(b, []byte("\x00\x00\xfe\xff")):
-		return "", fmt.Errorf("%s is UTF-32: save it as UTF-8", name)
-	case !IsUTF16(b):
-		return strings.TrimPrefix(string(b), mark), nil
-	case len(b)%2 != 0:
-		return "", fmt.Errorf("%s seems to be UTF-16, but has an odd number of bytes: save it as UTF-8", name)
 	}
-	b, err = utf16Of(b).NewDecoder().Bytes(b)
-	return string(b), err
+	return Decode(b), nil
+}
+
+func checkSize(b []byte, name string, limit int) error {
+	if len(b) > limit {
+		return fmt.Errorf("%s is too large, with more than %d bytes: check that it is the right file", name, limit)
+	}
+	return nil
+}
+
+// Decode removes a byte order mark, and decodes UTF-16 if the mark says so. All else stays as it is.
+func Decode(b []byte) string {
+	b, _, _ = transform.Bytes(utf.BOMOverride(transform.Nop), b) // a decoder replaces what it cannot read
+	return string(b)
 }
 
 // ReadTrimmed is Read and Trim, for a file in which the spaces around a line have no meaning.
@@ -60,47 +60,22 @@ func ReadTrimmed(path string) (string, error) {
 	return Trim(text), err
 }
 
-// ReadLine is ReadAll for the first line. It does not wait for more, so r may be a terminal.
+// ReadLine is ReadAll for the first line. It waits only for that line and for three bytes, so r may be a terminal.
 func ReadLine(r io.Reader, name string) (string, error) {
-	line, err := bufio.NewReader(io.LimitReader(NewReader(r), MaxSize+1)).ReadBytes('\n')
+	text := transform.NewReader(r, utf.BOMOverride(transform.Nop))
+	line, err := bufio.NewReader(io.LimitReader(text, MaxSize+1)).ReadBytes('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", err
 	}
-	return ReadAll(bytes.NewReader(line), name, MaxSize)
-}
-
-// NewReader returns a reader that decodes r if it is UTF-16. It reads ahead.
-func NewReader(r io.Reader) io.Reader {
-	in := bufio.NewReader(r)
-	if first, _ := in.Peek(1); string(first) == "\n" { // at a terminal, no second byte follows
-		return in
+	if err := checkSize(line, name, MaxSize); err != nil {
+		return "", err
 	}
-	head, _ := in.Peek(2) // a reader that has failed fails again
-	if !IsUTF16(head) {
-		return in
-	}
-	return utf16Of(head).NewDecoder().Reader(in)
-}
-
-// IsUTF16 reports whether a file that begins with head is UTF-16.
-func IsUTF16(head []byte) bool { return utf16Of(head) != nil }
-
-// utf16Of returns nil for a file that is not UTF-16. Without a byte order mark, the NUL in the first
-// character shows the order.
-func utf16Of(head []byte) encoding.Encoding {
-	switch {
-	case len(head) < 2:
-	case head[0] == 0xff && head[1] == 0xfe, head[0] != 0 && head[1] == 0:
-		return utf.UTF16(utf.LittleEndian, utf.UseBOM)
-	case head[0] == 0xfe && head[1] == 0xff, head[0] == 0 && head[1] != 0:
-		return utf.UTF16(utf.BigEndian, utf.UseBOM)
-	}
-	return nil
+	return string(line), nil
 }
 
 // Unix returns text without a byte order mark, and with LF at the ends of its lines.
 func Unix(text string) string {
-	return strings.ReplaceAll(strings.ReplaceAll(strings.TrimPrefix(text, mark), "\r\n", "\n"), "\r", "\n")
+	return strings.ReplaceAll(strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n"), "\r", "\n")
 }
 
 // Trim is Unix, and also removes the invisible characters around each line. The lines keep their numbers.

@@ -29,14 +29,9 @@ func TestForms(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	for content, want := range map[string]string{
-		"123456789": "more than 8 bytes", "\xff\xfea\x00\n": "odd number", "\xff\xfe\x00\x00a\x00\x00\x00": "UTF-32",
-	} {
-		path := saved.File(t, content)
-		_, err := Read(path, 8)
-		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), path) {
-			t.Errorf("%q: %v, want %q", content, err, want)
-		}
+	path := saved.File(t, "123456789")
+	if _, err := Read(path, 8); err == nil || !strings.Contains(err.Error(), path+" is too large, with more than 8") {
+		t.Errorf("a large file: %v", err)
 	}
 	if _, err := Read(filepath.Join(t.TempDir(), "none"), 8); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a missing file: %v", err)
@@ -75,7 +70,8 @@ func FuzzRead(f *testing.F) {
 			t.Error("the file was cut")
 		}
 		text, err := ReadAll(strings.NewReader(s), "f", len(s))
-		plain := !strings.Contains(s, "\x00") && !strings.HasPrefix(s, mark) && !IsUTF16([]byte(s))
+		plain := !strings.HasPrefix(s, "\ufeff") &&
+			!strings.HasPrefix(s, "\xff\xfe") && !strings.HasPrefix(s, "\xfe\xff")
 		if plain && (err != nil || text != s) {
 			t.Errorf("plain text has become %q, %v", text, err)
 		}

@@ -62,7 +62,10 @@ func (a *Automatic) draftCopy(ctx context.Context, s mysqlctl.Server, d *draft, 
 	case errors.As(err, new(*health.Refused)):
 		err = &leftError{why: err.Error()}
 	case err == nil:
-		err = cmp.Or(a.archiveReady(), a.mayDestroy(ctx, p))
+		err = a.archiveReady()
+		if err == nil {
+			err = a.mayDestroy(ctx, p)
+		}
 	}
 	if err != nil {
 		return err
@@ -177,8 +180,10 @@ func (a *Automatic) copyStep(ctx context.Context, s mysqlctl.Server, w roster.Re
 func (a *Automatic) advanceCopy(ctx context.Context, s mysqlctl.Server, w *roster.RewindRecord) error {
 	j, runs := a.rejoiner, false
 	allowed := func(inner context.Context) error {
-		_, err := a.fleet.IdleReplica(inner, s.Name)
-		return cmp.Or(err, j.stillAt(ctx, *w)(inner))
+		if _, err := a.fleet.IdleReplica(inner, s.Name); err != nil {
+			return err
+		}
+		return j.stillAt(ctx, *w)(inner)
 	}
 	err := a.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) (err error) {
 		runs, err = c.Cloning(ctx)

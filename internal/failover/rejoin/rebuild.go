@@ -1,7 +1,6 @@
 package rejoin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -205,8 +204,11 @@ func (j *Rejoiner) planCopy(ctx context.Context, name string, terms copyTerms) (
 	}
 	const parts = instance.Settings | instance.GTIDs | instance.Privileges | instance.BinlogFilter | instance.Detached
 	to := r.Look(ctx, p.to, parts)
+	if err := to.Err(); err != nil {
+		return p, err
+	}
 	// The server may have transactions from a node that is ahead of this one.
-	if err := cmp.Or(to.Err(), j.fleet.Stream.CatchUp(ctx)); err != nil {
+	if err := j.fleet.Stream.CatchUp(ctx); err != nil {
 		return p, err
 	}
 	now := j.fleet.Stream.Status()

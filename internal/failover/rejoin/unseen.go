@@ -38,7 +38,9 @@ func Fence(
 	if err == nil && unconfirmed {
 		former.Fenced = &st.Executed
 	}
-	return st, cmp.Or(err, f.Store.Replace(ctx, seen, roster.FormerPrefix+s.Name, meta.Encode(former)))
+	// The doubts of the inspection are stored even if the fence has failed.
+	storeErr := f.Store.Replace(ctx, seen, roster.FormerPrefix+s.Name, meta.Encode(former))
+	return st, cmp.Or(err, storeErr)
 }
 
 // inspect reports whether each commit that kingbus lacks still waits for semi-sync. It adds the doubts that a later

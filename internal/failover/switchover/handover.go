@@ -59,7 +59,9 @@ func (m *Commands) HandOver(ctx context.Context, name string) (roster.Handover, 
 	limited, cancel := context.WithTimeout(ctx, handoverTime)
 	defer cancel()
 	before := m.fleet.Now()
-	err = cmp.Or(m.announce(limited, s), m.settle(limited, s))
+	announceErr := m.announce(limited, s)
+	settleErr := m.settle(limited, s) // also after a failure, because a running switch decides who is the source
+	err = cmp.Or(announceErr, settleErr)
 	if err == nil && m.mayWrite(s) {
 		err = m.switchPatiently(limited, s)
 	}

@@ -1,7 +1,6 @@
 package switchover
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -75,7 +74,10 @@ func (v vault) Ready() (err error) {
 }
 
 func (v vault) Save(_ context.Context, write func(io.Writer) error) (string, error) {
-	if err := cmp.Or(v.Ready(), write(io.Discard)); err != nil {
+	if err := v.Ready(); err != nil {
+		return "", err
+	}
+	if err := write(io.Discard); err != nil {
 		return "", err
 	}
 	v.w.locked(func() { v.w.archived = plus(v.w.archived, v.w.copiedOut) })

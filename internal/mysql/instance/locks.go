@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -46,15 +47,11 @@ func (s Session) String() string { return fmt.Sprintf("%s@%s (connection %s)", s
 
 // Names lists the first of some sessions.
 func Names(sessions []Session) string {
-	const most = 3
 	var names []string
-	for _, s := range sessions[:min(len(sessions), most)] {
+	for _, s := range sessions {
 		names = append(names, s.String())
 	}
-	if len(sessions) > most {
-		names = append(names, fmt.Sprintf("%d more", len(sessions)-most))
-	}
-	return strings.Join(names, ", ")
+	return input.Some(names, 3)
 }
 
 func (b Block) String() string {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/recovery/backup/archived"
@@ -181,7 +182,7 @@ func (c *creation) describe(ctx context.Context, s *scratch.Server, conn mysqlct
 	}
 	if len(inactive) > 0 {
 		c.Warn("these plugins do not start in the scratch server, so a replay stops where it needs them: " +
-			scratch.FirstNames(inactive))
+			input.Some(inactive, 5))
 	}
 	c.copy.Manifest.Plugins = maps.Clone(c.copy.Server.Plugins)
 	maps.DeleteFunc(c.copy.Manifest.Plugins, func(name, library string) bool {

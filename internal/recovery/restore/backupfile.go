@@ -55,14 +55,12 @@ func ReadBackup(file io.Reader) (set gtid.Set, warnings []string, err error) {
 	if err != nil {
 		return set, nil, err
 	}
-	if textfile.IsUTF16(raw) {
-		file = textfile.NewReader(io.MultiReader(bytes.NewReader(raw), file))
-		if raw, err = io.ReadAll(io.LimitReader(file, maxHead)); err != nil {
-			return set, nil, err
-		}
-	}
-	head := []byte(textfile.Unix(string(raw)))
-	set, err = readGTIDs(head, func() ([]byte, error) { return readTail(file, raw) })
+	head := []byte(textfile.Unix(textfile.Decode(raw)))
+	set, err = readGTIDs(head, func() ([]byte, error) {
+		tail, err := readTail(file, raw)
+		// The first two bytes of the file say whether its tail is UTF-16. Only the last lines count.
+		return []byte(textfile.Decode(slices.Concat(raw[:min(2, len(raw))], tail))), err
+	})
 	if err == nil && locksForGTIDs(head) && !dumpPosition.Match(head) {
 		warnings = []string{"the dump has no binlog position. Its GTIDs describe its data only if it was made with " +
 			"--single-transaction, which cannot be verified. Add --source-data=2 to future dumps"}

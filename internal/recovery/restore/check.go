@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/storage/catalogue"
@@ -113,13 +113,7 @@ func leftovers(ctx context.Context, c mysqlctl.Conn, st looked, origin mysqlctl.
 }
 
 // some returns the first names of a list.
-func some(names []string) string {
-	const most = 10
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
-}
+func some(names []string) string { return input.Some(names, 10) }
 
 // fits refuses a server that has other transactions than those before a place.
 func (r *Restorer) fits(ctx context.Context, st looked, place stream.Place) error {

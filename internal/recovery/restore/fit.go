@@ -162,7 +162,10 @@ func (g Goal) From(ctx context.Context, set gtid.Set, n int) (Plan, error) {
 			brief(held))
 	}
 	st := r.copyWith(set, Options{History: g.History, Skip: g.skip})
-	err := cmp.Or(r.checkHistory(st), r.checkSkip(ctx, st, g.place))
+	err := r.checkHistory(st)
+	if err == nil {
+		err = r.checkSkip(ctx, st, g.place)
+	}
 	if err == nil {
 		g.place, err = r.planDeleted(ctx, st, g.place, &p)
 	}

@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,7 +57,10 @@ func (g Goal) Replay(
 		return nil, err
 	}
 	keys := children{}
-	if err := cmp.Or(openChildren(ctx, c, 0), g.readChildren(ctx, c, keys)); err != nil {
+	if err := openChildren(ctx, c, 0); err != nil {
+		return nil, err
+	}
+	if err := g.readChildren(ctx, c, keys); err != nil {
 		return nil, err
 	}
 	fulltext, err := fulltextTables(ctx, c)

@@ -1,7 +1,6 @@
 package undo
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -89,9 +88,9 @@ func (s *script) nextInBatch(ctx context.Context, transaction string) {
 	full := len(b.awaited) == 0 && (b.own == 0 && b.rows >= s.req.Batch || b.own >= s.req.Batch)
 	if open := s.histories.open > 0; full && (!open || b.rows-maxOverrun >= s.req.Batch) {
 		s.endTransaction(ctx)
-		if open {
-			s.err = cmp.Or(s.err, s.splitRows("the changes of some rows are too far apart for one batch",
-				"give --skip-changed instead of --batch"))
+		if open && s.err == nil {
+			s.err = s.splitRows("the changes of some rows are too far apart for one batch",
+				"give --skip-changed instead of --batch")
 		}
 		s.guard("COMMIT AND NO CHAIN NO RELEASE")
 		b.number, b.rows, b.own = b.number+1, 0, 0

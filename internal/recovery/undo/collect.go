@@ -165,7 +165,13 @@ func (c *collector) transaction(ctx context.Context) error {
 		switch {
 		case errors.Is(err, io.EOF):
 			c.endSplit()
-			return cmp.Or(c.watcher.end(c.tx.Outcome == scan.Committed), c.outcome(), c.follower.end(c.tx, c.txName))
+			if err := c.watcher.end(c.tx.Outcome == scan.Committed); err != nil {
+				return err
+			}
+			if err := c.outcome(); err != nil {
+				return err
+			}
+			return c.follower.end(c.tx, c.txName)
 		case err != nil:
 		case e.Statement != nil && e.Statement.Comment:
 			c.passes, c.known = c.selection.Statement(e.Statement)

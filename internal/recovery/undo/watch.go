@@ -1,7 +1,6 @@
 package undo
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -55,7 +54,10 @@ func (w *watcher) addChosen(r record) error {
 	if w.watched != nil {
 		w.eachChosen(r, w.watch)
 	}
-	return cmp.Or(w.flush(), w.store(r))
+	if err := w.flush(); err != nil {
+		return err
+	}
+	return w.store(r)
 }
 
 // addOther notes the effects of an event that stays. known is false if its rows cannot be read.

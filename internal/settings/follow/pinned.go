@@ -115,9 +115,9 @@ func (s *Store) pinsAt(now meta.Settings, address string) (pins, error) {
 	address = cmp.Or(address, source)
 	p := pins{address: address, source: address == source, managed: s.cluster.Manages(address)}
 	if p.source {
-		err = cmp.Or(err, read(PinnedKey, &p.ofSource))
+		err = errors.Join(err, read(PinnedKey, &p.ofSource))
 	}
-	err = cmp.Or(err, read(KeysPrefix+address, &p.stored))
+	err = errors.Join(err, read(KeysPrefix+address, &p.stored))
 	if !p.managed { // an older node has removed the server
 		p.stored.Key = ""
 	}

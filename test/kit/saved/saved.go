@@ -17,8 +17,7 @@ func Encodings(text string) map[string]string {
 	}
 	return map[string]string{
 		"UTF-8": text, "UTF-8 with BOM": "\ufeff" + text,
-		"UTF-16LE": string(little), "UTF-16LE with BOM": "\xff\xfe" + string(little),
-		"UTF-16BE": string(big), "UTF-16BE with BOM": "\xfe\xff" + string(big),
+		"UTF-16LE with BOM": "\xff\xfe" + string(little), "UTF-16BE with BOM": "\xfe\xff" + string(big),
 	}
 }
 

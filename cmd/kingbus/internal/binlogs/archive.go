@@ -213,7 +213,7 @@ func printArchive(out io.Writer, l inspect.Listing) error {
 func printGaps(out io.Writer, gaps []inspect.Gap) {
 	for _, g := range gaps {
 		fmt.Fprintf(out, "MISSING: %s between %s and %s. No moment from %s to %s can be restored. Later ones need a "+
-			"backup from after that. Earlier ones need `kingbus restore --archive URL --archive-end %[2]s`\n",
+			"backup from after that. For earlier ones, give the restore `--archive URL --archive-end %[2]s`\n",
 			cli.Count(g.Files, "file"), cli.Printable(g.After), cli.Printable(g.Before), cli.TimeText(g.From),
 			cli.TimeText(g.To))
 	}

@@ -29,7 +29,7 @@ const UnloggedFlag = "unlogged-gtids"
 // AcceptEndFlag accepts that an archive ends long ago.
 const AcceptEndFlag = "accept-archive-end"
 
-// archiveRestore has the flags of `kingbus restore --archive`.
+// archiveRestore has the flags of a restore from the archive.
 type archiveRestore struct {
 	settings config.Archive
 	listen   string

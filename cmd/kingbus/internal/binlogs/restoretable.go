@@ -7,7 +7,6 @@ import (
 	"io"
 	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -338,14 +337,7 @@ func wayText(w *restorer.Way) string {
 		"shows an obstacle"
 }
 
-func someTables(names []string) string {
-	const most = 10
-	text := cli.Printable(strings.Join(names[:min(len(names), most)], ", "))
-	if len(names) > most {
-		text += fmt.Sprintf(" and %d more", len(names)-most)
-	}
-	return text
-}
+func someTables(names []string) string { return cli.Printable(input.Some(names, 10)) }
 
 // findLater looks for tables that were replaced since the moment. Without the binlog, that stays unknown.
 func (t *tableRestore) findLater(ctx context.Context, from *archived.Archive, plan restorer.Plan) {

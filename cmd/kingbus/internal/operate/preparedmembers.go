@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/base/keys"
+	"kingbus/internal/base/machine"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/setup/prepare"
@@ -104,7 +104,7 @@ func besideToken(cfg *config.Config, name string) string {
 
 // savePassword creates or replaces a file, all or nothing.
 func savePassword(file, text string) error {
-	err := keys.ReplaceFile(file, []byte(text+"\n"))
+	err := machine.Replace(file, text+"\n")
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = cli.WriteNew(file, func(w io.Writer) error {
 			_, err := fmt.Fprintln(w, text)

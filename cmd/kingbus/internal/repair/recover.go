@@ -59,7 +59,7 @@ If all nodes are lost, give --from-archive and an empty data directory. The new 
 begins with the binlog and the settings in the archive, and replicas can continue from it. This
 locks the former cluster out of the archive for good. So the command first watches the archive
 for up to 75 seconds, and refuses if that cluster still writes. Do not use it for a rehearsal:
-` + "`kingbus restore --archive`" + ` is safe for that.
+` + "`kingbus restore into DIR --archive URL`" + ` is safe for that.
 
 On a new machine, run it as root, and add --init. You then need only the archive and its key.
 The command creates the settings, the certificates and the systemd drop-in, and starts the node.

@@ -159,8 +159,9 @@ func (r *recoverer) create(ctx context.Context, job *disaster.Recovery, found di
 	report.hasPassword = disaster.HasPassword(found.Settings.Values)
 	begun, err := job.Begin(ctx, found)
 	if errors.Is(err, disaster.ErrRunning) {
-		return fmt.Errorf("%w. To rehearse, use `kingbus restore --archive`, which changes nothing in the archive. "+
-			"To replace that cluster, stop its nodes. If you cannot reach them, give --%s", err, takeOverFlag)
+		return fmt.Errorf("%w. To rehearse, use `kingbus restore into DIR --archive URL`, which changes "+
+			"nothing in the archive. To replace that cluster, stop its nodes. If you cannot reach them, give --%s",
+			err, takeOverFlag)
 	}
 	report.NewCluster, report.End, report.Written = begun.ClusterID, begun.End, begun.Written
 	return err
@@ -317,7 +318,7 @@ func archivedText(r RecoveredArchive, found disaster.Archived) string {
 WHAT CAN BE MISSING: everything that the lost nodes received after this end. The new
 cluster gets it from the source, if the source still has it. If a node of the lost cluster
 still runs, stop it first: it can never write into the archive again.
-To rehearse, use "kingbus restore --archive" instead.
+To rehearse, use "kingbus restore into DIR --archive URL" instead.
 `)
 	return b.String()
 }

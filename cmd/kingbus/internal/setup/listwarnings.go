@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/cmd/kingbus/internal/operate"
@@ -55,12 +54,8 @@ func networkDoubts(networks input.Networks, list api.Connections) (doubts []stri
 	if len(hosts) == 0 {
 		return doubts
 	}
-	const most = 5
 	slices.Sort(hosts)
-	if hosts = slices.Compact(hosts); len(hosts) > most {
-		hosts = append(hosts[:most], fmt.Sprintf("and %d more", len(hosts)-most))
-	}
-	return append(doubts, "connected applications are outside primary-networks: "+cli.Printable(strings.Join(hosts,
-		", "))+
+	return append(doubts, "connected applications are outside primary-networks: "+
+		cli.Printable(input.Some(slices.Compact(hosts), 5))+
 		". Their next connection gets error 1130. `kingbus source connections` lists them")
 }

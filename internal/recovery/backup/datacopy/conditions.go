@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
@@ -15,7 +16,6 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/recovery/backup/archived"
-	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
@@ -43,11 +43,11 @@ func (c *Copy) judgeEngines(st instance.State) error {
 	if len(st.Uncloned) > 0 && c.unlogged {
 		return fmt.Errorf("the directory is of a running server, and only its binlog has the GTIDs of these tables, "+
 			"which are not InnoDB tables: %s. Make a new copy with the binlog files and their index in it",
-			scratch.FirstNames(st.Uncloned))
+			input.Some(st.Uncloned, 5))
 	}
 	if len(st.Uncloned) > 0 && c.innoDB {
 		return c.doubt("the snapshot lacks the files of these tables, which do not use InnoDB: " +
-			scratch.FirstNames(st.Uncloned))
+			input.Some(st.Uncloned, 5))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/distrust"
@@ -141,7 +142,7 @@ func (c *Copy) examine(ctx context.Context, conn mysqlctl.Conn) (set gtid.Set, _
 	if len(st.Storage.Encrypted) > 0 && scratch.Keyring(c.Server.DataDir) == "" {
 		return set, fmt.Errorf("it has encrypted data (%s), and no keys: "+
 			"see docs/security.md#backups-of-encrypted-tablespaces",
-			scratch.FirstNames(st.Storage.Encrypted))
+			input.Some(st.Storage.Encrypted, 5))
 	}
 	if err := judgeUndo(ctx, conn, st.Variables["datadir"]); err != nil {
 		return set, err

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -380,7 +381,7 @@ func (f *Files) findDoubt(ctx context.Context, dir string, show scratch.Progress
 		if len(f.closed) > 0 {
 			f.Doubt = "its binlog is encrypted, so it is unknown whether these tables, which do not use InnoDB, have " +
 				"their last changes: " +
-				strings.ReplaceAll(scratch.FirstNames(slices.Sorted(maps.Keys(f.closed))), "/", ".")
+				strings.ReplaceAll(input.Some(slices.Sorted(maps.Keys(f.closed)), 5), "/", ".")
 		}
 		return nil
 	}

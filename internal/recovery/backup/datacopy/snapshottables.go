@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/backup/scratch"
@@ -98,7 +99,7 @@ func (f Files) tablesDoubt(ctx context.Context, dir string, show scratch.Progres
 	}
 	slices.Sort(open)
 	return "these tables do not use InnoDB, and were open for changes in the snapshot: " +
-		strings.ReplaceAll(scratch.FirstNames(slices.Compact(open)), "/", ".") + ". Convert them to InnoDB, or " +
+		strings.ReplaceAll(input.Some(slices.Compact(open), 5), "/", ".") + ". Convert them to InnoDB, or " +
 		"hold FLUSH TABLES WITH READ LOCK and freeze the file system while you take a snapshot", nil
 }
 

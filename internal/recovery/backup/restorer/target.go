@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/recovery/backup/scratch"
 )
 
@@ -67,7 +68,7 @@ func (t *target) check() (remains []string, err error) {
 	if len(others) > 0 {
 		return nil, fmt.Errorf("%s is not empty: it has %s. A restore replaces nothing: stop the server that uses "+
 			"the directory, and move its contents away. For the clone of a snapshot, add --in-place", t.path,
-			scratch.FirstNames(others))
+			input.Some(others, 5))
 	}
 	return remains, nil
 }

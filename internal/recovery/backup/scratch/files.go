@@ -86,12 +86,3 @@ func Resolve(path, dataDir string) string {
 	}
 	return filepath.Join(dataDir, path)
 }
-
-// FirstNames returns the first names of a list.
-func FirstNames(names []string) string {
-	const most = 5
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
-}

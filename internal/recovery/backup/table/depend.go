@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
@@ -151,7 +152,8 @@ func (r review) used(program Program) {
 					return !words[c] || slices.Contains(has, c)
 				})
 				if len(lost) > 0 && r.now.err == nil {
-					r.doubt("dependency", "the %s names columns that %s has no more: %s", program, n, some(lost))
+					r.doubt("dependency", "the %s names columns that %s has no more: %s", program, n,
+						input.Some(lost, 5))
 				}
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
@@ -178,15 +179,7 @@ func (p *Plan) compareDefinition(old, now *session, t *Table) {
 		}
 	}
 	if len(differ) > 0 && old.err == nil && now.err == nil {
-		p.doubt("definition", "%s differs from the original in %s: see SHOW CREATE TABLE", t.to, some(differ))
+		p.doubt("definition", "%s differs from the original in %s: see SHOW CREATE TABLE", t.to,
+			input.Some(differ, 5))
 	}
-}
-
-// some returns the first names of a list.
-func some(names []string) string {
-	const most = 5
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
 }

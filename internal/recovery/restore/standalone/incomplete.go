@@ -36,8 +36,8 @@ func (s upTo) List(ctx context.Context, prefix, after string) iter.Seq2[store.Ob
 // could apply abandoned transactions.
 func ending(found archive.Audit, end string) (e restore.Ending, err error) {
 	if l, lacks := found.First(archive.LacksHistory); lacks {
-		return e, fmt.Errorf("the archive is incomplete: %s. Copy these directories again. `kingbus restore "+
-			"--archive-end %s` reads the archive up to there", l.Text, l.File)
+		return e, fmt.Errorf("the archive is incomplete: %s. Copy these directories again. A restore with "+
+			"`--archive-end %s` reads the archive up to there", l.Text, l.File)
 	}
 	l, lacks := found.First(archive.LacksEnd)
 	switch {
@@ -75,6 +75,6 @@ func withoutTail(err error, a *archive.Archive) error {
 	if len(head) == 0 || !errors.Is(err, store.ErrNotFound) && !errors.As(err, new(*archive.DamagedError)) {
 		return err
 	}
-	return fmt.Errorf("%w. Copy the object again. `kingbus restore --archive-end %s` reads only the files before it",
+	return fmt.Errorf("%w. Copy the object again. A restore with `--archive-end %s` reads only the files before it",
 		err, head[len(head)-1].Name)
 }

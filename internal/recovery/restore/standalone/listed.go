@@ -43,7 +43,7 @@ func list(ctx context.Context, a *archive.Archive, end string) (*listed, error) 
 		if l, lacks := audit.First(archive.LacksHistory); lacks {
 			last = l.File
 		}
-		return nil, fmt.Errorf("%w. `kingbus restore --archive-end %s` restores what this copy has",
+		return nil, fmt.Errorf("%w. A restore with `--archive-end %s` restores what this copy has",
 			audit.NoOwner, last)
 	case audit.NoOwner != nil:
 		return nil, audit.NoOwner

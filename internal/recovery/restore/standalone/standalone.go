@@ -1,5 +1,5 @@
 // Package standalone restores a MySQL server straight from an archive, without a node. It implements
-// `kingbus restore --archive`, and only reads the archive.
+// a restore with --archive, and only reads the archive.
 //
 // It puts together the parts with which a node restores: a stream, a catalogue, a server for
 // replicas and a restore.Restorer. The stream is in a temporary directory, and has only the end of

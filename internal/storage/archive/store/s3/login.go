@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"bytes"
 	"cmp"
 	"os"
 	"strings"
@@ -28,7 +27,7 @@ func loginFlaw(getenv func(string) string) string {
 			continue
 		}
 		b, _ := os.ReadFile(path) // the SDK also skips a file that it cannot read
-		if textfile.IsUTF16(b) || bytes.HasPrefix(b, []byte("\ufeff")) {
+		if textfile.Decode(b) != string(b) {
 			return " (" + path + " is UTF-16 or has a byte order mark: save it as UTF-8 without one)"
 		}
 	}
