@@ -12,18 +12,11 @@ import (
 )
 
 // aroundNode answers each search with one match. An old one refuses the new fields.
-func aroundNode(t *testing.T, old bool) string {
+func aroundNode(t *testing.T) string {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var req map[string]any
 		if err := json.NewDecoder(r.Body).Decode(&req); err != nil {
 			t.Error(err)
-		}
-		for _, field := range []string{"readable", "around", "pause_seconds"} {
-			if old && req[field] != nil {
-				w.WriteHeader(http.StatusBadRequest)
-				_, _ = io.WriteString(w, `{"code": "bad_request", "error": "json: unknown field \"`+field+`\""}`)
-				return
-			}
 		}
 		body := `{"match": {"gtid": "0-1-5", "connection": 812, "tables": [{"name": "t", "deleted": 1}]}}` + "\n"
 		if req["around"] != nil {
@@ -38,7 +31,7 @@ func aroundNode(t *testing.T, old bool) string {
 
 func TestAround(t *testing.T) {
 	t.Parallel()
-	node, old := aroundNode(t, false), aroundNode(t, true)
+	node := aroundNode(t)
 	command := "\n  kingbus undo 0-1-3,0-1-5 --history 2 --admin-listen " + node + " --out undo-5.sql\n"
 	for _, c := range []struct {
 		address, flags string
@@ -52,9 +45,6 @@ func TestAround(t *testing.T) {
 		{node, "--json", 0, `"match"`, "", false},
 		{node, "--json --around", 0, `{"around":`, "", true},
 		{node, "--pause=10ms", cli.ExitUsage, "", "--pause must be", false},
-		{old, "--rows=1", 0, " 812 ", "older kingbus", false},
-		{old, "--rows=1 --around=false", 0, " 812 ", "1 transaction", false},
-		{old, "--rows=1 --around", cli.ExitUsage, "", "older kingbus", false},
 	} {
 		r := call(t, nil, strings.Fields("binlog search --admin-listen "+c.address+" "+c.flags)...)
 		if r.code != c.code || !strings.Contains(r.stdout, c.stdout) || !strings.Contains(r.stderr, c.stderr) ||

@@ -44,22 +44,6 @@ func oldNode(t *testing.T) (address string, times <-chan time.Time) {
 	return node.Listener.Addr().String(), got
 }
 
-// TestAgeAtOldNode: a node that does not know ages gets a time, as from the command of its release.
-func TestAgeAtOldNode(t *testing.T) {
-	t.Parallel()
-	const age = 168 * time.Hour
-	for _, command := range []string{"binlog purge --before 168h", "binlog find --time 168h"} {
-		address, times := oldNode(t)
-		earliest := time.Now().Add(-age)
-		if r := call(t, nil, append(strings.Fields(command), "--admin-listen", address)...); r.code != 0 {
-			t.Fatalf("%s: %+v", command, r)
-		}
-		if got := <-times; got.Before(earliest) || got.After(time.Now().Add(-age)) {
-			t.Errorf("%s asks for %v, want about %v", command, got, earliest)
-		}
-	}
-}
-
 // TestNewOptionAtOldNode: the command says that the node is too old for an option.
 func TestNewOptionAtOldNode(t *testing.T) {
 	t.Parallel()
@@ -115,27 +99,6 @@ func nodeOfFormat(t *testing.T, format int) string {
 	}))
 	t.Cleanup(node.Close)
 	return node.Listener.Addr().String()
-}
-
-// TestUpgradeCheckAtOldNode: a node of 0.2.0 checks nothing, so its empty list is not a result.
-func TestUpgradeCheckAtOldNode(t *testing.T) {
-	t.Parallel()
-	r := call(t, nil, "server", "list", "--upgrade", "--admin-listen", nodeOfFormat(t, 3))
-	if r.code != cli.ExitFailed || r.stdout != "" || !strings.Contains(r.stderr, "older kingbus") {
-		t.Errorf("at an old node: %+v", r)
-	}
-	r = call(t, nil, "server", "list", "--upgrade", "--json", "--admin-listen", nodeOfFormat(t, 3))
-	if r.code != cli.ExitFailed || strings.Contains(r.stdout, "db1") || !strings.Contains(r.stderr, "older kingbus") {
-		t.Errorf("with --json at an old node: %+v", r)
-	}
-	r = call(t, nil, "server", "list", "--json", "--admin-listen", nodeOfFormat(t, 3))
-	if r.code != 0 || !strings.Contains(r.stdout, "db1") {
-		t.Errorf("without --upgrade at an old node: %+v", r)
-	}
-	r = call(t, nil, "server", "list", "--upgrade", "--admin-listen", nodeOfFormat(t, 5))
-	if r.code != 0 || !strings.Contains(r.stdout, "db1: no setting, account or plugin stands in the way") {
-		t.Errorf("at an upgraded node: %+v", r)
-	}
 }
 
 // TestNewCommandAtOldNode: the command says that the node may be too old for it.

@@ -10,7 +10,6 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
-	"kingbus/internal/base/formats"
 	"kingbus/internal/health"
 	"kingbus/internal/storage/archive/backups"
 )
@@ -71,10 +70,6 @@ func (s *Server) acceptDrifts(ctx context.Context, name string) (found health.Fi
 		return nil, "", NewError(api.CodeNotFound,
 			fmt.Sprintf("%.80s has no finding backup_test_failed that can be accepted", cmp.Or(name, "the cluster")),
 			"only different rows of a replica can be accepted. `kingbus check` shows the findings")
-	}
-	if st.Cluster.Format < formats.Drifts {
-		return nil, "", NewError(api.CodeConflict,
-			fmt.Sprintf("this acceptance needs data format %d", formats.Drifts), formats.Finish+", and try again")
 	}
 	for _, d := range named {
 		shown := func(stored backups.Drift) bool { return stored.Found.Equal(d.Found) }

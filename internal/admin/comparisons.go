@@ -38,11 +38,6 @@ func (s *Server) recordComparison(
 		slices.ContainsFunc(c.Tables, func(name string) bool { return name == "" || len(name) > maxName }) {
 		return done, "", fail(api.CodeBadRequest, "the result needs two UUIDs, and names that fit its numbers")
 	}
-	if s.cfg.Status().Cluster.Format < formats.Differences {
-		return done, "", NewError(api.CodeConflict,
-			fmt.Sprintf("the record of a comparison needs data format %d", formats.Differences),
-			formats.Finish+", and compare again")
-	}
 	before, suspected := s.cfg.Servers.DifferenceFindings(), s.cfg.Servers.Comparisons()
 	if err := s.cfg.Servers.RecordComparison(ctx, c, time.Now().UTC()); err != nil {
 		return done, "", err

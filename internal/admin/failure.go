@@ -12,7 +12,6 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
-	"kingbus/internal/failover/switchover"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/recovery/search"
@@ -171,7 +170,6 @@ func knownOfData() []failure {
 		{api.CodeNotFound, roster.ErrNoServer, "`kingbus server list` shows the servers"},
 		{api.CodeNotFound, roster.ErrNotAccepted, "`kingbus finding list` shows the accepted findings"},
 		{api.CodeConflict, roster.ErrExists, "choose another name, or remove that server first"},
-		{api.CodeConflict, switchover.ErrUpgrade, "upgrade all nodes first, and then add the server"},
 		{api.CodeConflict, fleet.ErrNoDonor, "fix that for one server, and run `kingbus server rejoin` again"},
 		{api.CodeConflict, roster.ErrBusy, "`kingbus source switch` shows its progress"},
 		{api.CodeConflict, roster.ErrRewinding, "wait; `kingbus server rewinds` shows the progress"},

@@ -14,17 +14,7 @@ import (
 	"kingbus/internal/replication/source"
 )
 
-// SummaryOf returns the verdict of a status. For a node before 0.4.0, most of it is unknown.
-func SummaryOf(st api.Status) verdict.Summary {
-	if st.Verdict != nil {
-		return *st.Verdict
-	}
-	s := situationOf(st, nil)
-	s.Old = true
-	return verdict.Summarize(factsOf(st.Source), s)
-}
-
-// VerdictOf returns the verdict about a source. A node before 0.4.0 has none, so only the loss is known then.
+// VerdictOf returns the verdict about a source. Without a configured source, only the loss is known.
 func VerdictOf(s api.Source) verdict.Verdict {
 	if s.Verdict != nil {
 		return *s.Verdict
@@ -135,7 +125,7 @@ func fullOf(c api.Cluster) (names []string) {
 }
 
 // fullSince returns when so many disks had filled up that the other voters were no majority. It returns zero
-// if the majority also lacks a node that is down, or if an older node reports no time.
+// if the majority also lacks a node that is down.
 func fullSince(c api.Cluster) time.Time {
 	var times []time.Time
 	for _, m := range c.Members {

@@ -34,10 +34,9 @@ type NodeReport struct {
 	Readers    []api.Reader        `json:"readers,omitempty"`
 	TurnedAway []server.TurnedAway `json:"turned_away,omitempty"`
 	// SecondsBehind is how far the node is behind the source, if it follows the source.
-	SecondsBehind *float64 `json:"seconds_behind,omitempty"`
-	Flags         []string `json:"flags,omitempty"` // see Topology.Flags
-	// Process is missing in the report of a node before 0.4.0.
-	Process *api.Process `json:"process,omitempty"`
+	SecondsBehind *float64     `json:"seconds_behind,omitempty"`
+	Flags         []string     `json:"flags,omitempty"` // see Topology.Flags
+	Process       *api.Process `json:"process,omitempty"`
 }
 
 // Limits of a NodeReport. It keeps the clients that are furthest behind, and the newest refusals.

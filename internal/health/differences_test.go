@@ -12,7 +12,7 @@ func variable(name, ofSource, own string) func(*site) {
 }
 
 func schedulers(ofSource, own string) func(*site) {
-	return both(variable(scheduler, ofSource, own), func(s *site) { s.HasEvents, s.MovesScheduler = true, true })
+	return both(variable(scheduler, ofSource, own), func(s *site) { s.HasEvents = true })
 }
 
 func listed(table, ofSource, own string) func(*site) {
@@ -52,7 +52,6 @@ func TestDifferences(t *testing.T) {
 		{schedulers("ON", "OFF"), 0, ""},
 		{schedulers("ON", "ON"), 0, ""},
 		{schedulers("OFF", "ON"), Warning, "would start events"},
-		{both(schedulers("ON", "OFF"), func(s *site) { s.MovesScheduler = false }), Warning, "finish the upgrade"},
 		{both(schedulers("ON", "ON"), listed(events, "d.e", "d.e")), Warning, "also run at this replica: d.e"},
 		{both(schedulers("ON", "OFF"), listed(events, "d.e", "d.e d.own")), Warning, "only there: d.own "},
 	} {

@@ -84,15 +84,12 @@ type Standing struct {
 	Never bool
 	// LeftAlone means that the leader does not change the server by itself.
 	LeftAlone bool
-	// LeaderCanStart means that each node is known to start a MariaDB replica that has MariaStartOptions.
-	LeaderCanStart bool
 	// Final means that the source writes nothing more that the server has to get.
 	Final bool
 	// Diverged means that the source no longer continues the binlog of kingbus.
 	Diverged bool
-	// HasEvents means that the source has enabled events. MovesScheduler means that a promotion can start the event
-	// scheduler.
-	HasEvents, MovesScheduler bool
+	// HasEvents means that the source has enabled events.
+	HasEvents bool
 	// Remembered is an earlier result of Case.ShutOut.
 	Remembered []Application
 	// Inherited are the lacks that the source has from its time as a replica, or from an earlier source.

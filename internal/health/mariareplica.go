@@ -3,7 +3,6 @@ package health
 import (
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -30,16 +29,12 @@ func LeaderStarts(s instance.State) bool {
 func startsApplier(c *Case) Findings {
 	semiSync := c.Source != nil && c.Source.SemiSync
 	wouldStart := c.Managed && !c.LeftAlone && c.Channel.Own()
-	return when(semiSync && wouldStart && c.MariaDB() && !LeaderStarts(c.State), StartAdvice(c.State, c.LeaderCanStart))
+	return when(semiSync && wouldStart && c.MariaDB() && !LeaderStarts(c.State), StartAdvice(c.State))
 }
 
-// StartAdvice returns the finding for a MariaDB without MariaStartOptions. upgraded means that each node is known to
-// start such a replica.
-func StartAdvice(s instance.State, upgraded bool) Finding {
+// StartAdvice returns the finding for a MariaDB without MariaStartOptions.
+func StartAdvice(s instance.State) Finding {
 	next := "keep your own statements in init_slave after the comment"
-	if !upgraded {
-		next = "first " + formats.Finish + ", and " + next
-	}
 	if len(s.Others) > 0 {
 		next += ". Its named channels then need START ALL SLAVES after each start"
 	}

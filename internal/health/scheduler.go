@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -56,8 +55,5 @@ func otherEvents(c *Case) Findings {
 			Config: []string{scheduler + " = OFF"}, Detail: "DISABLED",
 		}}
 	}
-	return when(c.HasEvents && !c.MovesScheduler, Finding{
-		Text: "the events of the source would stop, because its event_scheduler is OFF", Detail: "OFF",
-		Next: formats.Finish + ", or start the scheduler after the promotion",
-	})
+	return nil
 }

@@ -23,7 +23,7 @@ func OpenArchive(
 func (n *Node) buildBinlog() {
 	n.archiver = archiving.New(archiving.Config{
 		Settings: n.cfg, Log: n.log, Stream: n.stream, Variables: n.variables, Memory: n.memory, Requests: &n.requests,
-		Reports: &n.reports, Hold: &n.hold, Cluster: n.clusterStatus,
+		Reports: &n.reports, Cluster: n.clusterStatus,
 	})
 	n.archiver.Open()
 	n.binlog = n.archiver.OpenCatalogue()

@@ -26,7 +26,7 @@ func (n *Node) sourceStatus(st stream.Status, group api.Cluster) api.Source {
 	}
 	out.Address, out.Facts = f.Source.Addr(), new(n.monitor.Facts())
 	out.Standby = n.uplink.Standby().Alive()
-	out.Facts.Forwarding, out.Facts.UncheckedPort = n.port.Emergency.Open(), n.port.UncheckedPort()
+	out.Facts.Forwarding = n.port.Emergency.Open()
 	addCondition(out.Facts, s.Condition)
 	out.Facts.Unblock = instance.Unblock(st.Source.Version)
 	if out.Facts.Promoting { // the switch has stopped the link, and starts it

@@ -37,7 +37,6 @@ type core struct {
 	variables   *variable.Store
 	permissions *permission.Store
 	networks    ports.Networks
-	hold        upload.Hold       // what retention keeps for the archive
 	journal     *journal.Recorder // the events of the cluster
 
 	hooks   hook.Set
@@ -62,7 +61,7 @@ func (p *Process) openCore(key datakey.Identities, describe observe.Source) (*co
 	c := &core{Process: p, following: logins.NewCurrent()}
 	unarchived := upload.Unarchived // other nodes may have an archive
 	if c.cfg.Archive.URL != "" {
-		unarchived = c.hold.Unarchived
+		unarchived = upload.Hold
 	}
 	c.stream = stream.New(stream.Config{
 		Dir:         c.cfg.DataDir,

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/admin"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/ledger"
 	"kingbus/test/kit/mysqltest"
@@ -102,7 +101,7 @@ func (t *trio) loseUnderLoad(ctx context.Context, name string, rate int) error {
 func (t *trio) noteBacklog(ctx context.Context, name string) (committed gtid.Set, err error) {
 	if t.nodes != nil {
 		st, err := t.nodes[0].status(ctx)
-		if e := admin.SummaryOf(st).Failover.Estimate; e != nil && e.Seconds != nil {
+		if e := st.Verdict.Failover.Estimate; e != nil && e.Seconds != nil {
 			t.b.figures.add(name+": estimate", millis, *e.Seconds*1000)
 		} else {
 			t.b.say("  %s: no estimate: %+v, %v", name, e, err)

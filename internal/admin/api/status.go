@@ -39,7 +39,7 @@ type Status struct {
 	Reasons []string `json:"reasons,omitempty"`
 	// Emergency means that this node forwards applications without a majority.
 	Emergency bool `json:"emergency,omitempty"`
-	// Verdict answers the first questions of an operator. Older nodes have none.
+	// Verdict answers the first questions of an operator.
 	Verdict *verdict.Summary `json:"verdict,omitempty"`
 	Node    Node             `json:"node"`
 	Cluster Cluster          `json:"cluster"`

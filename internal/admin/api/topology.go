@@ -143,7 +143,7 @@ func (r Reader) Compare(other Reader) int {
 type Problem struct {
 	// Code is the kind of the problem. docs/findings.md explains each one.
 	Code string `json:"code"`
-	// Level is how grave the problem is: info, warning or critical. Nodes before 0.8.0 leave it out.
+	// Level is how grave the problem is: info, warning or critical.
 	Level string `json:"level,omitempty"`
 	// About is what has the problem: source, node, archive, replica, slot or server.
 	About string `json:"about"`

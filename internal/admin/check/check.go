@@ -37,7 +37,7 @@ type Report struct {
 	Warnings []health.Finding `json:"warnings"`
 	// Remarks say what the privileges of kingbus hide from the check, or offer an option. They block no goal.
 	Remarks []health.Finding `json:"remarks,omitempty"`
-	// Undo counts for none of the other fields. Older nodes leave it out.
+	// Undo counts for none of the other fields.
 	Undo *Undo `json:"undo,omitempty"`
 	// FailoverTime counts for none of the other fields either. It is missing unless kingbus manages the source.
 	FailoverTime *verdict.Estimate `json:"failover_time,omitempty"`

@@ -11,7 +11,6 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/check"
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
@@ -229,14 +228,9 @@ func (c Cluster) Inconsistent(ctx context.Context) (names []string, err error) {
 
 // Automatic includes a setting that is off only for this node, because the file of another node may differ.
 func (c Cluster) Automatic(ctx context.Context) (settings []string, err error) {
-	st, err := api.OpGetStatus.Call(ctx, c.Client)
-	if err != nil {
-		return nil, err
-	}
 	list, err := api.OpListVariables.Call(ctx, c.Client)
 	for _, v := range list {
-		unknown := !v.Set && st.Cluster.Format >= formats.Rewind // an older cluster may not be able to store it
-		if (v.Setting == "failover" || v.Setting == "rejoin") && (v.Value != "off" || unknown) {
+		if (v.Setting == "failover" || v.Setting == "rejoin") && (v.Value != "off" || !v.Set) {
 			settings = append(settings, v.Setting)
 		}
 	}

@@ -43,43 +43,8 @@ type Record struct {
 	Doc string
 }
 
-// Interrupted is the data format from which the cluster records that a failed promotion may have stopped a replica.
-const Interrupted = 9
-
-// Stopping is the data format from which a server can announce its stop.
-const Stopping = 9
-
-// AwaitedSource is the data format from which a handover can pause failovers until the source is back. An older
-// leader would not end that pause.
-const AwaitedSource = 11
-
-// Drain is the data format from which a switchover has the step "drain". An older leader would repeat it for ever.
-const Drain = 10
-
-// CopyFiles is the data format from which each record of a rebuild has the server's number of binlog files.
-const CopyFiles = 10
-
-// SourceSyncs is the data format from which the leader may relax the syncs of the source. An older leader would
-// neither restore them, nor rebuild the server after a crash.
-const SourceSyncs = 10
-
-// Heard is the data format from which the leader stores HeardKey, and so can tell a power loss from a restore.
-const Heard = 11
-
 // HeardKey is the setting with the last sign of life of an idle source that skips the sync of its binlog.
 const HeardKey = "heard"
-
-// Scheduler is the data format from which the cluster records that the source runs its events.
-const Scheduler = 9
-
-// ArchivedClock is the data format from which the archive has the offset of the source's clock.
-const ArchivedClock = 9
-
-// FinalArchive is the data format from which the cluster and its archive record that the binlog ends on purpose.
-const FinalArchive = 11
-
-// ArchivedNodes is the data format from which the archive has the common settings of the nodes.
-const ArchivedNodes = 11
 
 // ArchivedServers is the data format from which the archive has the addresses, keys and CAs of the servers.
 const ArchivedServers = 12
@@ -118,11 +83,11 @@ func Records() []Record {
 func settings() []Record {
 	return []Record{
 		{
-			Setting, "account/", 2, map[string]uint16{"replay": Replay, "tables": 8, "reads_login": 8, "retained": 8},
+			Setting, "account/", 2, map[string]uint16{"replay": 5, "tables": 8, "reads_login": 8, "retained": 8},
 			"an account, by `USER@HOST`",
 		},
 		{
-			Setting, "source", 2, map[string]uint16{"compression": 3, "zstd_level": 3, "left": FinalArchive},
+			Setting, "source", 2, map[string]uint16{"compression": 3, "zstd_level": 3, "left": 11},
 			"the source to follow",
 		},
 		{Setting, VariablesKey, 2, nil, "the values of the [variables](#variables), by name"},
@@ -133,11 +98,11 @@ func settings() []Record {
 		{Setting, "fence/", 3, nil, "`true` for a managed server that must become read-only once it answers"},
 		{
 			Setting, "switch", 3,
-			map[string]uint16{"lock_out": 5, "older": 5, "awaits_copy": SourceSyncs},
+			map[string]uint16{"lock_out": 5, "older": 5, "awaits_copy": 10},
 			"the current or last switchover or failover",
 		},
 		{Setting, "events", 5, nil, "whether each scheduled event of the source is enabled, by name"},
-		{Setting, "scheduler", Scheduler, nil, "that the source runs events, and where kingbus starts the scheduler"},
+		{Setting, "scheduler", 9, nil, "that the source runs events, and where kingbus starts the scheduler"},
 		{Setting, "started/", 5, nil, "what the configuration of a managed MariaDB lacks, by name"},
 		{Setting, "chain", 7, nil, "the replication channels of a managed source, and whether it accepts writes"},
 		{Setting, "channel/", 7, nil, "the options of the replication channel of a managed server, by name"},
@@ -145,7 +110,7 @@ func settings() []Record {
 		{Setting, "semi-sync", 6, nil, "`acknowledge`, or `aside` if the source has semi-sync replicas of its own"},
 		{
 			Setting, "guarantee", 6,
-			map[string]uint16{"lapsed": Rewind},
+			map[string]uint16{"lapsed": 7},
 			"whether a managed source confirms commits only after kingbus has them",
 		},
 		{Setting, "upstream", 6, nil, "why the source may lack transactions of the servers from which it replicates"},
@@ -155,7 +120,7 @@ func settings() []Record {
 		{Setting, "delay/", 7, nil, "the replication delay of a managed server during its rebuild, by name"},
 		{
 			Setting, "failover-pause", 7,
-			map[string]uint16{"server": AwaitedSource, "why": AwaitedSource, "unseen": AwaitedSource},
+			map[string]uint16{"server": 11, "why": 11, "unseen": 11},
 			"how long automatic failover is still paused, and for which stop of the source",
 		},
 		{Setting, "replica-nodes", 7, nil, "the present and former addresses of nodes that replicas may know"},
@@ -204,11 +169,11 @@ func incidentSettings() []Record {
 		{Setting, "shut-out", 8, nil, "the accounts of applications that each managed server lacks or has locked"},
 		{Setting, "switch-terms", 7, nil, "what a switch overrules, and whether its server was stopped"},
 		{
-			Setting, "former/", Rewind, map[string]uint16{"pos": Healing, "doubts": Healing, "fenced": Healing},
+			Setting, "former/", 7, map[string]uint16{"pos": 8, "doubts": 8, "fenced": 8},
 			"how a replaced source has ended, until it is a replica, by name",
 		},
-		{Setting, "interrupted/", Interrupted, nil, "`true` for a replica that a failed promotion may have stopped"},
-		{Setting, HeardKey, Heard, nil, "the last sign of life of an idle source that skips the sync of its binlog"},
+		{Setting, "interrupted/", 9, nil, "`true` for a replica that a failed promotion may have stopped"},
+		{Setting, HeardKey, 11, nil, "the last sign of life of an idle source that skips the sync of its binlog"},
 		{
 			Setting,
 			SourceValuesKey,
@@ -216,41 +181,41 @@ func incidentSettings() []Record {
 			nil,
 			"the source's time zone, `sql_mode`, character set and collation",
 		},
-		{Setting, "stopping/", Stopping, nil, "the last process of a server that has announced its stop, by name"},
+		{Setting, "stopping/", 9, nil, "the last process of a server that has announced its stop, by name"},
 		{Setting, "crashed/", 8, nil, "the tables without transactions of a former source that has crashed, by name"},
 		{
-			Setting, "rewind/", Rewind, map[string]uint16{"unseen": Healing, "archived": Healing, "copies": Healing},
+			Setting, "rewind/", 7, map[string]uint16{"unseen": 8, "archived": 8, "copies": 8},
 			"the plan and the step of a rewind or an automatic rebuild, by its number",
 		},
-		{Setting, RewindFilePrefix, Rewind, nil, "the transactions of a rewind, as a binlog file in gzip"},
-		{Setting, "rewound", Rewind, nil, "the GTIDs that rewinds have removed"},
+		{Setting, RewindFilePrefix, 7, nil, "the transactions of a rewind, as a binlog file in gzip"},
+		{Setting, "rewound", 7, nil, "the GTIDs that rewinds have removed"},
 		{
-			Setting, UnsyncedKey, SkippedSyncs, map[string]uint16{"copy_files": CopyFiles},
+			Setting, UnsyncedKey, 7, map[string]uint16{"copy_files": 10},
 			"the servers that skip syncs, or have restarted meanwhile",
 		},
 		{
-			Setting, RelaxedKey, RelaxedSyncs, map[string]uint16{"own": SourceSyncs},
+			Setting, RelaxedKey, 9, map[string]uint16{"own": 10},
 			"the servers that have relaxed syncs, or have crashed with them",
 		},
 		{
-			Setting, PartialKey, 8, map[string]uint16{"copy_files": CopyFiles},
+			Setting, PartialKey, 8, map[string]uint16{"copy_files": 10},
 			"the servers that have replicated with table grants",
 		},
-		{Setting, FilteredKey, Filtered, nil, "the replicas that have had a replication filter"},
-		{Setting, HiddenKey, HiddenErrant, nil, "the MariaDB servers whose GTID state hides errant transactions"},
-		{Setting, DifferencesKey, Differences, nil, "the pairs of servers whose rows have differed in a comparison"},
+		{Setting, FilteredKey, 11, nil, "the replicas that have had a replication filter"},
+		{Setting, HiddenKey, 9, nil, "the MariaDB servers whose GTID state hides errant transactions"},
+		{Setting, DifferencesKey, 11, nil, "the pairs of servers whose rows have differed in a comparison"},
 		{Setting, DistrustKey, Distrust, nil, "all reasons why servers may have wrong rows, with their intervals"},
 		{Setting, "ddl-read", Distrust, nil, "how far the leader has looked for DDL that makes tables suspect"},
 		{Setting, LateKey, Late, nil, "the transactions of a MariaDB that have arrived long after their time"},
 		{Setting, LateReadKey, Late, nil, "how far the leaders have looked for such transactions"},
 		{Setting, "copying/", Distrust, nil, "the copy that a managed server is getting, by name"},
-		{Setting, "compared/", Differences, nil, "the last comparison of a managed server with the source, by name"},
+		{Setting, "compared/", 11, nil, "the last comparison of a managed server with the source, by name"},
 		{Setting, CompareTimerKey, CompareTimer, nil, "the last success and the last failure of regular comparisons"},
 		{Setting, LacksKey, Lacks, nil, "the variables, accounts, plugins and events that servers lack of a source"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{
 			Setting, "histories", Histories,
-			map[string]uint16{"skipped": Skipped},
+			map[string]uint16{"skipped": 7},
 			"how each [history](../source.md#begin-a-new-history) differs from the previous one",
 		},
 	}
@@ -275,14 +240,8 @@ const UnsyncedKey = "unsynced"
 // RelaxedKey is the setting with the servers that have relaxed syncs. The archive has a copy, for backups.
 const RelaxedKey = "relaxed"
 
-// RelaxedSyncs is the data format of RelaxedKey.
-const RelaxedSyncs = 9
-
 // HiddenKey is the setting with the proofs of hidden errant transactions. The archive has a copy, for backups.
 const HiddenKey = "hidden-errant"
-
-// HiddenErrant is the format that has HiddenKey.
-const HiddenErrant = 9
 
 // NotifiedKey is the setting with the progress of notifications. Like the events, it is not archived.
 const NotifiedKey = "notified"
@@ -306,14 +265,8 @@ const PartialKey = "partial"
 // DifferencesKey is the setting with the servers whose rows differ. The archive has a copy, for backups.
 const DifferencesKey = "differences"
 
-// Differences is the data format of DifferencesKey.
-const Differences = 11
-
 // FilteredKey is the setting with the replicas that have had a filter. The archive has a copy, for backups.
 const FilteredKey = "filtered"
-
-// Filtered is the data format of FilteredKey.
-const Filtered = 11
 
 // NeedsKey is the setting that ends the ranges of earlier backups. The archive has a copy, for their list.
 const NeedsKey = "replay-needs"
@@ -384,7 +337,7 @@ func reports() []Record {
 				"status.backups.doubted_backups": Distrust, "status.backups.doubt": Distrust,
 				"status.backups.test.different": Distrust,
 				"status.incomplete":             7, "status.upkeep": 7, "own.retention.long_term": LongTerm,
-				"status.final": FinalArchive,
+				"status.final": 11,
 			},
 			"the status of the archive, and the node's own settings for it",
 		},
@@ -405,7 +358,7 @@ func failoverReports() []Record {
 	return []Record{
 		{
 			Report, "watch", 6,
-			map[string]uint16{"paused": 7, "watched": 7, "stalled_at": 10, "syncs": SourceSyncs, "short": Heard},
+			map[string]uint16{"paused": 7, "watched": 7, "stalled_at": 10, "syncs": 10, "short": 11},
 			"how a node has seen the source end, and which server the leader would promote",
 		},
 		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},
@@ -451,25 +404,25 @@ func objects() []Record {
 			"the manifest of a binlog file, beside its contents",
 		},
 		{Object, "parts/", 5, nil, "a part of a binlog file that is not archived as a whole yet"},
-		{Object, "errant/", Healing, nil, "errant transactions that kingbus has removed from a server by itself"},
+		{Object, "errant/", 8, nil, "errant transactions that kingbus has removed from a server by itself"},
 		{
-			Object, "settings/", 5, map[string]uint16{"nodes": ArchivedNodes},
+			Object, "settings/", 5, map[string]uint16{"nodes": 11},
 			"the settings of the cluster, and those that the nodes have in common",
 		},
 		{
 			Object, "state/", 6,
 			map[string]uint16{
 				"complete": 7, "retention": Backups, "retention.long_term": LongTerm, "backup_overdue": 8,
-				"format": 7, "oldest": 7, "ends": 7, "copy": 7, "owner.format": 7, "clock_ahead": ArchivedClock,
-				"final": FinalArchive, "servers": ArchivedServers,
+				"format": 7, "oldest": 7, "ends": 7, "copy": 7, "owner.format": 7, "clock_ahead": 9,
+				"final": 11, "servers": ArchivedServers,
 			},
 			"what the cluster knows about its binlog beyond the files; also its lease",
 		},
 		{
 			Object, "histories/", 7,
 			map[string]uint16{
-				"retention.long_term": LongTerm, "backup_overdue": 8, "clock_ahead": ArchivedClock,
-				"final": FinalArchive, "servers": ArchivedServers,
+				"retention.long_term": LongTerm, "backup_overdue": 8, "clock_ahead": 9,
+				"final": 11, "servers": ArchivedServers,
 			},
 			"a lasting copy of the first state with each history or import",
 		},
@@ -488,7 +441,7 @@ func objects() []Record {
 			"backups/",
 			Backups,
 			map[string]uint16{
-				"plugins": 8, "keyring": 8, "pages": 8, "doubt": RelaxedSyncs, "server.uuid": 10, "server.role": Drifts,
+				"plugins": 8, "keyring": 8, "pages": 8, "doubt": 9, "server.uuid": 10, "server.role": Drifts,
 				"recorded": Distrust,
 			},
 			"the manifest of a [backup](backups.md), beside its pieces",
@@ -520,14 +473,6 @@ func Check(kind Kind, name string) error {
 		return fmt.Errorf("%w of the %s %.100q", ErrUndeclared, kind, name)
 	}
 	return nil
-}
-
-// Binding reports whether a setting only works if every node knows its key. An older leader would
-// purge the files of a slot. An older cluster cannot follow the server that a switchover promotes.
-// An older node would accept a shared token that is turned off.
-func (r Record) Binding() bool {
-	return r.Kind == Setting &&
-		slices.Contains([]string{SlotPrefix, "server/", "switch", TokenPrefix, SharedTokensKey}, r.Name)
 }
 
 // Descriptive reports whether a setting only describes another change, as an event does. A field that the cluster's

@@ -92,10 +92,6 @@ Older nodes may refuse a setting with an unknown field. While the cluster's form
 - An automatic action, such as a failover, leaves the field out and goes on.
 
 Older nodes ignore unknown keys of the settings, and unknown fields of reports and archive objects.
-So the records of format 6, except ~histories~, are also written in a cluster of format 5.
-The same holds for format 7, except for rewinds, the limits of failovers, and backups.
-Slots, managed servers and switchovers only work if all nodes know them. So commands that create
-them are refused in a cluster of format 2.
 
 ## Add a field
 

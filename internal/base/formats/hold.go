@@ -14,34 +14,11 @@ const Finish = "finish the upgrade (if it is held, with `kingbus upgrade finish`
 
 // Waiting returns what a cluster of a format lacks, although all nodes have this release. Protections come first.
 func Waiting(format uint16) (out []string) {
-	for _, feature := range []struct {
-		since uint16
-		text  string
-	}{
-		{8, "all that docs/upgrade-steps.md#while-versions-are-mixed lists for older nodes"},
-		{Drain, "the wait of a switchover for the running statements of applications"},
-		{Stopping, "the handover before a planned stop of the source"},
-		{AwaitedSource, "the wait for a stopped source if applications cannot log in to its replica"},
-		{RelaxedSyncs, "distrust of a server that has crashed with relaxed syncs"},
-		{HiddenErrant, "the record of errant transactions that a MariaDB hides"},
-		{Interrupted, "the restart of a replica after its failed promotion"},
-		{Scheduler, "the start of the event scheduler at a new source"},
-		{LeaderStarts, "the options that keep the shutdown of a MariaDB replica from hanging"},
-		{Heard, "the automatic failover of a source that returns from a power loss with a short binlog"},
-		{ArchivedClock, "the source's clock in the archive"},
-		{Filtered, "the record of a replication filter that was removed"},
-		{Drifts, "the lasting record of a failed backup test, and the preference for backups of known servers"},
-		{Differences, "the record of `kingbus server compare`, and the finding about different rows"},
-		{ArchivedNodes, "the settings of the nodes in the archive, for `kingbus recover --init`"},
-		{ServerSettings, "the settings of the servers in the archive, for their snapshots"},
-		{FinalArchive, "the record of `kingbus server leave` that the archive ends on purpose"},
-	} {
-		if feature.since > format {
-			out = append(out, feature.text)
-		}
+	if format < ServerSettings {
+		out = append(out, "the settings of the servers in the archive, for their snapshots")
 	}
 	for _, v := range Variables() {
-		if v.Since > format {
+		if v.Since > max(format, Oldest) {
 			out = append(out, "the cluster's setting "+v.Key())
 		}
 	}

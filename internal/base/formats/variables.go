@@ -77,13 +77,13 @@ func Variables() []Variable {
 			Name: "kingbus_failover_accept_loss", Since: 5, IgnoredBy: "0.3.0",
 			Later: map[string]uint16{"after-crash": AfterCrash},
 		},
-		{Name: "kingbus_rejoin", Since: 7, Later: map[string]uint16{"rebuild": Healing}},
+		{Name: "kingbus_rejoin", Since: 7, Later: map[string]uint16{"rebuild": 8}},
 		{Name: "kingbus_primary_networks", Since: 8},
 		{Name: "kingbus_loopback_clients", Since: 9},
 		{Name: "kingbus_leader_placement", Since: 8},
 		{Name: "kingbus_hidden_statement_tables", Since: 9},
 		{Name: "kingbus_source_tls", Since: Permissions},
 		{Name: "kingbus_archive_unencrypted", Since: Permissions},
-		{Name: "kingbus_source_syncs", Since: SourceSyncs},
+		{Name: "kingbus_source_syncs", Since: 10},
 	}
 }

@@ -7,45 +7,17 @@ const Newest = 12
 // runs only Raft until its cluster has this format. So only later formats need a check before a feature is used.
 const Oldest = 11
 
-// The data formats that introduced each feature. A node uses a feature only when its cluster
-// writes that format.
+// The data formats that introduced features. Those up to Oldest only describe archives, which older
+// releases may have written, or must refuse.
 const (
-	// Settings is for the settings of the cluster.
-	Settings = 2
-	// Restart is for links that begin an empty stream again.
-	Restart = 2
-	// Summaries is for the summaries of runs, and the server UUID of each file.
-	Summaries = 3
-	// Renumbering is for streams that follow several servers in turn.
-	Renumbering = 3
-	// Clock is for the time at which a file ended, and for purges that check the settings.
-	Clock = 4
-	// MariaGTIDs is for the GTIDs of MariaDB in summaries.
-	MariaGTIDs = 5
-	// LimitedServers is for managed servers that are a MariaDB, or that kingbus can only follow.
-	LimitedServers = 5
-	// Replay is for the accounts of servers that are restored.
-	Replay = 5
 	// Histories is for links that begin a new history.
 	Histories = 6
-	// Rewind is for servers whose errant transactions kingbus takes back.
-	Rewind = 7
-	// Steering is for the limits that an operator sets on failovers, which an older leader would ignore.
-	Steering = 7
 	// Backups is for backups in the archive. An older leader would remove the binlog that they need.
 	Backups = 7
-	// Skipped is for histories that record the transactions which a restore has left out.
-	Skipped = 7
-	// SkippedSyncs is for servers that skip syncs in a failover. An older leader would promote them like that.
-	SkippedSyncs = 7
 	// ArchiveMinimum is for archives that name the oldest format which may read them.
 	ArchiveMinimum = 7
 	// LongTerm is for pinned, monthly and yearly backups, which an older leader would remove.
 	LongTerm = 8
-	// Healing is for rewinds after a crash that no node has seen, and for automatic rebuilds.
-	Healing = 8
-	// LeaderStarts is for MariaDB replicas that leave their start to the leader. An older leader would not start them.
-	LeaderStarts = 9
 	// Permissions is for the refusal of a link, an archive or a port that is open although no setting says so.
 	Permissions = 12
 )

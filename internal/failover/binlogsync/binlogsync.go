@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -147,8 +146,6 @@ func (k Keeper) obstacle(f verdict.Facts, source mysqlctl.Server, link fleet.Lin
 	switch {
 	case values.SourceSyncs != variable.SyncsInnoDB:
 		return "the setting source-syncs is all"
-	case k.Fleet.Stream.Status().Node.Format < formats.SourceSyncs:
-		return "the cluster still has the data format of an older kingbus: " + formats.Finish
 	case f.MariaDB:
 		return "the setting is only for MySQL"
 	case !f.Auto || values.Rejoin != variable.RejoinRebuild:

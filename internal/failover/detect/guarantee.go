@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -83,7 +82,7 @@ func (m *Monitor) bypassed(uuid string, live *verdict.Guarantee) bool {
 		source, _ := m.fleet.LastSource()
 		unread = unread || !promotedStrict(now, source)
 	}
-	return unread && m.fleet.Stream.Status().Node.Format >= formats.Rewind
+	return unread
 }
 
 // promotedStrict reports whether kingbus has made a server the source with strict semi-sync.

@@ -24,8 +24,6 @@ const (
 	hangValid = 4 * hangEvery
 	// hangRetry is the pause between two logins.
 	hangRetry = 10 * time.Second
-	// hangFormat is the first data format in which each leader cancels such a failover when the commits resume.
-	hangFormat = 9
 )
 
 // hangReport says that a voter has seen the same commit in each of its last looks.
@@ -56,8 +54,7 @@ func (w *hangWatch) disconnect() {
 
 // stallLimit returns verdict.Stall.Limit.
 func (m *Monitor) stallLimit(v variable.Values) time.Duration {
-	if v.FailoverStalled == 0 || v.Failover != variable.FailoverAuto ||
-		m.fleet.Stream.Status().Node.Format < hangFormat {
+	if v.FailoverStalled == 0 || v.Failover != variable.FailoverAuto {
 		return 0
 	}
 	return max(v.FailoverStalled, v.FailoverDelay, stallAfter)

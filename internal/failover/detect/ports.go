@@ -38,12 +38,6 @@ func (m *Monitor) NotePort(state primaryproxy.Checks, emergency bool) {
 	}
 }
 
-// ReportsPort reports whether another node says if its primary-listen checks. Nodes up to 0.5.0 do not.
-func (m *Monitor) ReportsPort(node string) bool {
-	_, reports := m.ports.Of(node)
-	return reports
-}
-
 // uncheckedPorts returns verdict.Facts.Ports. A node without a fresh report is down, or has no majority. So it
 // forwards nothing. scarce is why the source will refuse the session that a port opens for its first client.
 func (m *Monitor) uncheckedPorts(scarce string) (unchecked []verdict.Port) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -52,7 +51,7 @@ func (m *Monitor) noteHeard(ctx context.Context) {
 		if st.Transactions != transactions {
 			transactions, committed = st.Transactions, now
 		}
-		if !x.ByKingbus() || link.Since.IsZero() || link.Silent() || st.Node.Format < formats.Heard {
+		if !x.ByKingbus() || link.Since.IsZero() || link.Silent() {
 			began = time.Time{}
 			continue
 		}
@@ -124,8 +123,6 @@ func (m *Monitor) lostPower(ctx context.Context, source mysqlctl.Server) error {
 	now, f, cut := m.fleet.Now(), m.Facts(), m.fleet.Host.Link().Cut
 	crash, heard := now.Relaxed(source.UUID).Crash, now.Source.Heard(source.UUID)
 	switch {
-	case m.fleet.Stream.Status().Node.Format < formats.Heard:
-		return errors.New("the cluster still has the data format of an older kingbus")
 	case f.Ending == verdict.EndShutdown, f.Ending == verdict.EndRead:
 		return errors.New("the source was stopped normally")
 	case f.Unwatched:

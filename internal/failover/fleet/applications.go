@@ -166,6 +166,3 @@ func (c *clients) inUse(all []health.Application, source *instance.State) []heal
 		return time.Since(c.seen[a.User]) > clientMemory
 	})
 }
-
-// MovesScheduler reports whether the data format of the cluster has roster.SchedulerKey.
-func (f *Fleet) MovesScheduler() bool { return f.Stream.Status().Node.Format >= formats.Scheduler }

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
@@ -99,7 +98,7 @@ func (r Reader) beginWait(ctx context.Context, list []Listed, source mysqlctl.Se
 		from = list[i].state
 	}
 	i := slices.IndexFunc(list, func(l Listed) bool { return needsWait(l, from) })
-	if i < 0 || r.fleet.Stream.Status().Node.Format < formats.AwaitedSource {
+	if i < 0 {
 		return refusal
 	}
 	pause := roster.Pause{ID: rand.Text(), Left: returnTime, Server: source.Name, Unseen: unseenOf(list[i], from)}

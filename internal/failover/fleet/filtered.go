@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
@@ -15,9 +14,6 @@ import (
 // markFiltered sets roster.Filtered for the judged replicas that have a filter. A later call repeats what fails.
 func (r Reader) markFiltered(ctx context.Context, list []Listed) {
 	f := r.fleet
-	if f.Stream.Status().Node.Format < formats.Filtered {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, CheckTime)
 	defer cancel()
 	source, _ := f.LastSource()

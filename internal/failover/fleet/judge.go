@@ -81,7 +81,7 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 		Managed: true, Stored: now.Executed, Imported: now.Imported, Diverged: link.Diverged,
 		Unverified: f.Now().Of(l.Name).Unverified, Distrust: f.Now().Distrust(l.login, l.seen),
 		Remembered: f.Now().ShutOut[l.Name], Untracked: f.Syncs().untracked(l.state),
-		LeaderCanStart: now.Node.Format >= formats.LeaderStarts, Differences: f.Differing(l.login),
+		Differences: f.Differing(l.login),
 	}
 	if former, _ := f.Now().Former(l.Name); f.Rejoins() || former.Rewound {
 		c.Left = former.Left
@@ -133,7 +133,7 @@ func (r Reader) replicaCase(ctx context.Context, l *Listed, from origin) health.
 	if !from.lost {
 		c.Expected = r.fleet.expectedOf(&from.Listed)
 	}
-	c.HasEvents, c.MovesScheduler = r.fleet.Now().Source.HasEvents(), r.fleet.MovesScheduler()
+	c.HasEvents = r.fleet.Now().Source.HasEvents()
 	if zone := c.NeededZone(); zone != "" {
 		_ = r.On(ctx, l.login, func(conn mysqlctl.Conn) (err error) { // a failover tries each value again
 			c.LacksZone, err = instance.LacksZone(ctx, conn, zone)

@@ -58,9 +58,7 @@ func (b Rebuilds) nextRebuild(
 		return old, err
 	}
 	next := roster.Rebuild{Copy: copied.Line(), CopyStarted: started}
-	if b.fleet.Stream.Status().Node.Format >= formats.CopyFiles {
-		next.CopyFiles, err = c.FilesSinceCopy(ctx, copied)
-	}
+	next.CopyFiles, err = c.FilesSinceCopy(ctx, copied)
 	return next, err
 }
 

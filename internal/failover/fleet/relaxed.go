@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
@@ -33,8 +32,6 @@ type syncsState struct {
 // untracked returns why the cluster keeps no record of a server's relaxed syncs, or "".
 func (y Syncs) untracked(st instance.State) string {
 	switch {
-	case y.fleet.Stream.Status().Node.Format < formats.RelaxedSyncs:
-		return "the cluster still has the data format of an older kingbus: " + formats.Finish
 	case st.Variables["log_bin"] == "OFF":
 		return "the server has no binlog"
 	case st.Variables["wsrep_on"] == "ON":

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
@@ -25,8 +24,7 @@ import (
 const maxCopies = 3
 
 func (a *Automatic) rebuilds(s mysqlctl.Server) bool {
-	return a.fleet.Host.Variables().Rejoin == variable.RejoinRebuild && !s.Maria() &&
-		a.fleet.Stream.Status().Node.Format >= formats.Healing
+	return a.fleet.Host.Variables().Rejoin == variable.RejoinRebuild && !s.Maria()
 }
 
 // preferCopy turns a draft into a copy, if only a copy can work and that is safe. drafted is the error of the draft.

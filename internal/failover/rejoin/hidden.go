@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
@@ -55,7 +54,7 @@ func (j *Rejoiner) checkHidden(ctx context.Context, c mysqlctl.Conn, s mysqlctl.
 func RecordHidden(ctx context.Context, f *fleet.Fleet, c mysqlctl.Conn, s mysqlctl.Server, st instance.State) error {
 	seen := f.Now()
 	proof, err := findHidden(ctx, f, c, s, st)
-	if proof != seen.Hidden(s.UUID) && err == nil && f.Stream.Status().Node.Format >= formats.HiddenErrant {
+	if proof != seen.Hidden(s.UUID) && err == nil {
 		err = f.Store.PutHidden(ctx, seen, s.UUID, proof)
 	}
 	return errors.Join(refuseHidden(s.Name, proof), err)

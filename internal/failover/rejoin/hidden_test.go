@@ -4,7 +4,6 @@ import (
 	"errors"
 	"testing"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 )
@@ -46,10 +45,7 @@ func TestHiddenProof(t *testing.T) {
 			}
 		}
 	}
-	s.status.Node.Format = formats.HiddenErrant - 1
-	check("during an upgrade", true, false)
-	s.status.Node.Format++
-	check("after the upgrade", true, true)
+	check("at first", true, true)
 	s.must(s.fleet.Store.TakeOver(t.Context(), s.two.login))
 	check("without the record of a former source", true, true)
 	s.two.rows["SHOW BINARY LOGS"] = "file|binlog.000003"

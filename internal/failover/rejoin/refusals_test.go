@@ -172,7 +172,6 @@ func TestSurplusRefusals(t *testing.T) {
 
 func TestRewindRefusals(t *testing.T) {
 	refuses(t, planRewind, cases{
-		"finish the upgrade":  func(s *site) { s.status.Node.Format = formats.Rewind - 1 },
 		"it is the source":    aliasOfSource,
 		"in more than errant": func(s *site) { s.status.Imported = s.set(uuidOther + ":1") },
 	})

@@ -9,14 +9,12 @@ import (
 	"slices"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
-	"kingbus/internal/raftlog/meta"
 )
 
 // Any node plans a rewind, and stores it together with the errant transactions. The leader carries it out: see
@@ -50,7 +48,7 @@ type draft struct {
 // PlanRewind returns what a rewind would remove, or why it would be refused. It changes nothing. The result has no
 // GTIDs if the server needs no rewind. It has an ID if the server has an unfinished one.
 func (j *Rejoiner) PlanRewind(ctx context.Context, name string) (roster.Rewind, error) {
-	s, err := j.rewindable(ctx, name)
+	s, err := j.fleet.IdleReplica(ctx, name)
 	if err != nil {
 		return roster.Rewind{}, err
 	}
@@ -68,7 +66,7 @@ func (j *Rejoiner) PlanRewind(ctx context.Context, name string) (roster.Rewind, 
 // Rewind makes a server read-only, and begins its rewind, or lets a failed one continue. The leader then makes the
 // server a replica. lose has the transactions that may be removed. The result has no ID if there is nothing to remove.
 func (j *Rejoiner) Rewind(ctx context.Context, name string, lose gtid.Set) (roster.Rewind, error) {
-	s, err := j.rewindable(ctx, name)
+	s, err := j.fleet.IdleReplica(ctx, name)
 	if err != nil {
 		return roster.Rewind{}, err
 	}
@@ -105,15 +103,6 @@ func (j *Rejoiner) askRewind(ctx context.Context, s mysqlctl.Server, lose gtid.S
 	}
 	err = j.beginRewind(ctx, s, &d)
 	return d, err
-}
-
-// rewindable returns a server for which the cluster allows a rewind now.
-func (j *Rejoiner) rewindable(ctx context.Context, name string) (mysqlctl.Server, error) {
-	s, err := j.fleet.IdleReplica(ctx, name)
-	if format := j.fleet.Stream.Status().Node.Format; format < formats.Rewind {
-		return s, meta.TooEarly("a rewind", formats.Rewind, format)
-	}
-	return s, err
 }
 
 // mayChange returns a check that a server is neither the source nor being rewound, and that no switch is in progress.

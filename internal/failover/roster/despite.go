@@ -147,7 +147,7 @@ type storedTerms struct {
 	ID      uint64   `json:"id,string"`
 	Despite []string `json:"despite,omitempty"`
 	Stopped bool     `json:"stopped,omitempty"`
-	// Read means that a leader which knows this key has carried out a step.
+	// Read means that a leader which knows this key has carried out a step. Only 0.9.0 reads it.
 	Read bool `json:"read,omitempty"`
 }
 
@@ -165,8 +165,4 @@ func (s *Switch) ReadTerms(value json.RawMessage) {
 		return
 	}
 	s.Despite, s.Stopped = t.Despite, t.Stopped
-	if s.Step == StepFailed && !t.Read {
-		s.Error += ". The leader runs an older kingbus, which does not know --despite: " +
-			"`kingbus node transfer NAME` makes an upgraded node the leader"
-	}
 }

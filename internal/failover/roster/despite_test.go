@@ -53,15 +53,15 @@ func TestOffer(t *testing.T) {
 	}
 }
 
-// TestTerms: the terms count for one switch, and the refusal of an older leader says that it has ignored them.
+// TestTerms: the terms count for one switch.
 func TestTerms(t *testing.T) {
-	for step, older := range map[Step]bool{StepCheck: true, StepFailed: false} {
+	for _, step := range []Step{StepCheck, StepFailed} {
 		values := map[string]json.RawMessage{}
 		(&Switch{ID: 7, Step: step, Despite: []string{HookCode}}).putTerms(values)
 		same, next := Switch{ID: 7, Step: StepFailed}, Switch{ID: 8}
 		same.ReadTerms(values[TermsKey])
 		next.ReadTerms(values[TermsKey])
-		if !same.Overrules(HookCode) || next.Overrules(HookCode) || strings.Contains(same.Error, "older") != older {
+		if !same.Overrules(HookCode) || next.Overrules(HookCode) {
 			t.Errorf("terms last written in the step %s: %+v, and then %+v", step, same, next)
 		}
 	}

@@ -142,7 +142,7 @@ func (p *prover) compare(has fleet.Stored, now sample) bool {
 func (p *prover) compareLeader(ctx context.Context, now sample) bool {
 	ctx, cancel := context.WithTimeout(ctx, leaderTime)
 	defer cancel()
-	has, err := p.cfg.Leader(ctx) // an older leader refuses the request
+	has, err := p.cfg.Leader(ctx)
 	return err == nil && p.compare(has, now)
 }
 

@@ -17,7 +17,7 @@ import (
 )
 
 // Key is the setting with the cluster's semisync.Role. It applies to all sources, because a
-// server that another tool has just promoted has no standby yet. Nodes before 0.4.0 ignore it.
+// server that another tool has just promoted has no standby yet.
 const Key = "semi-sync"
 
 // roleFacts are the settings on which the semi-sync role depends.

@@ -313,7 +313,7 @@ func (r *Runner) checkAfterRestarts(ctx context.Context, sw *roster.Switch, now 
 // noteFormer records in a switch how its old source has ended.
 func (r *Runner) noteFormer(sw *roster.Switch) {
 	now := r.fleet.Stream.Status() // first, so that the file is not from after the crash
-	if now.Node.Format < formats.Rewind || sw.Promoted || r.cfg.Former == nil {
+	if sw.Promoted || r.cfg.Former == nil {
 		return
 	}
 	sw.Former = &roster.Former{Doubt: "a switchover has replaced it, and not a crash"}

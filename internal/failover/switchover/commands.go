@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
@@ -41,9 +40,6 @@ func (m *Commands) Start(ctx context.Context, want roster.Switch, now time.Time)
 	if err := m.fleet.Stream.CatchUp(ctx); err != nil {
 		return roster.Switch{}, err
 	}
-	if err := m.fits(ctx, want); err != nil {
-		return roster.Switch{}, err
-	}
 	started, err := m.fleet.Store.Begin(ctx, want, now)
 	started.Warnings = append(m.forceWarnings(want), want.Costs()...)
 	return started, err
@@ -60,16 +56,6 @@ func (m *Commands) forceWarnings(want roster.Switch) []string {
 		return []string{warning}
 	}
 	return nil
-}
-
-// fits returns meta.ErrOldFormat if some nodes could not read an operator's switch.
-func (m *Commands) fits(ctx context.Context, want roster.Switch) error {
-	if want.Automatic {
-		return nil
-	}
-	_, err := meta.Fit(ctx, m.fleet.Stream.Status().Node.Format,
-		roster.Change{roster.SwitchKey: roster.EncodeSwitch(want)})
-	return err
 }
 
 // Remove stops managing a server. The source starts writable from then on, because kingbus no
@@ -112,24 +98,8 @@ func (m *Commands) Examine(ctx context.Context, s mysqlctl.Server) (mysqlctl.Ser
 	return m.fleet.Dial.Examine(ctx, s)
 }
 
-// limitedFormat is the cluster format from which on all nodes know MariaDB servers, and servers that kingbus can
-// only follow. Older nodes could not read the settings of any managed server.
-const limitedFormat = formats.LimitedServers
-
-// ErrUpgrade is returned for a server that older nodes of the cluster do not know.
-var ErrUpgrade = errors.New("some nodes run an older version of kingbus, which cannot manage")
-
-// Add adds an examined server, unless some nodes cannot manage it yet.
+// Add adds an examined server.
 func (m *Commands) Add(ctx context.Context, s mysqlctl.Server) error {
-	kind := ""
-	if s.Maria() {
-		kind = "a MariaDB"
-	} else if s.Unguarded != "" {
-		kind = "a server with few privileges"
-	}
-	if kind != "" && m.fleet.Stream.Status().Node.Format < limitedFormat {
-		return fmt.Errorf("%s: %w %s", s.Name, ErrUpgrade, kind)
-	}
 	// A switch must never see the server without the doubts of its restore.
 	if !m.fleet.Now().Manages(s.Name) {
 		err := m.fleet.Dial.On(ctx, s, func(c mysqlctl.Conn) error {
@@ -142,17 +112,11 @@ func (m *Commands) Add(ctx context.Context, s mysqlctl.Server) error {
 	return m.fleet.Store.AddServer(ctx, s)
 }
 
-// pauseFormat is the first data format with a pause. An older leader would ignore it.
-const pauseFormat = 7
-
 // Pause prevents automatic failovers for some time from now. It replaces an earlier pause, and 0 ends it. It
 // returns ErrBusy if it comes too late to cancel a failover.
 func (m *Commands) Pause(ctx context.Context, length time.Duration) error {
 	var value json.RawMessage
 	if length > 0 {
-		if format := m.fleet.Stream.Status().Node.Format; format < pauseFormat {
-			return meta.TooEarly("a pause of automatic failover", pauseFormat, format)
-		}
 		value = meta.Encode(roster.Pause{ID: rand.Text(), Left: length})
 	}
 	return m.fleet.Store.Update(ctx, func(now *roster.Roster) (roster.Change, error) {

@@ -17,9 +17,6 @@ import (
 // DryRun returns why a switch could not begin now. Otherwise it returns the switch with its new server
 // and its warnings. A failover can be rehearsed while the source answers.
 func (m *Commands) DryRun(ctx context.Context, want roster.Switch) (roster.Switch, error) {
-	if err := m.fits(ctx, want); err != nil {
-		return roster.Switch{}, err
-	}
 	sw := roster.Switch{
 		To:       want.To,
 		Failover: want.Failover,

@@ -64,7 +64,7 @@ func rememberEvents(
 ) (due bool, _ error) {
 	found, err := source.Events(ctx)
 	var scheduler json.RawMessage
-	if err == nil && f.MovesScheduler() && slices.Contains(slices.Collect(maps.Values(found)), true) {
+	if err == nil && slices.Contains(slices.Collect(maps.Values(found)), true) {
 		scheduler, due, err = schedulerOf(ctx, source, uuid, store.Now().Source.Scheduler)
 	}
 	before := store.Now()

@@ -10,14 +10,12 @@ import (
 	"slices"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/routing"
 	"kingbus/internal/health"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 )
 
@@ -112,9 +110,6 @@ func (m *Commands) mayWrite(s mysqlctl.Server) bool {
 }
 
 func (m *Commands) announce(ctx context.Context, s mysqlctl.Server) error {
-	if format := m.fleet.Stream.Status().Node.Format; format < formats.Stopping {
-		return meta.TooEarly("a handover", formats.Stopping, format)
-	}
 	if err := acrossElection(ctx, func(ctx context.Context) error { return m.fleet.AnnounceStop(ctx, s) }); err != nil {
 		return fmt.Errorf("the cluster has not recorded the stop: %w", err)
 	}

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/wire"
@@ -30,7 +29,7 @@ func newStopScene(t *testing.T) *stopScene {
 	s := &stopScene{t: t, one: startFake(t, "db1", uuidOne), two: startFake(t, "db2", uuidTwo)}
 	s.one.semiSync = true
 	s.fakeCluster, s.r = newCluster(t, s.one, s.two)
-	s.status.Node.Format, hostOf(s.r).failover = formats.Stopping, variable.FailoverAuto
+	hostOf(s.r).failover = variable.FailoverAuto
 	s.leader = func() error {
 		if s.r.fleet.Now().Switching() {
 			_ = s.r.lead(t.Context()) // it ends with errIdle

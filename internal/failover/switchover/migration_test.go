@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/ddlwatch"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/roster"
@@ -35,7 +34,6 @@ func (s *stopScene) migrateFor(length time.Duration) (ended func() bool) {
 
 func newMigrationScene(t *testing.T) *stopScene {
 	s := newStopScene(t)
-	s.status.Node.Format = formats.Drain
 	return s
 }
 

@@ -277,7 +277,6 @@ func (w *world) syncsConditions(ctx context.Context, source *machine) {
 				w.expect(m.Revoke(ctx, health.UnseenRewind().ID) == nil, "it stays accepted")
 			}
 		}},
-		{"finish the upgrade", func(broken bool) { w.locked(func() { w.held = broken }) }},
 		{"three voters", func(broken bool) { w.twoVoters.Store(broken) }},
 		{"the archive is down", func(broken bool) { w.locked(func() { w.noArchive = broken }) }},
 		{"neither a tested backup", func(broken bool) { w.locked(func() { replicas[0].replicating = !broken }) }},

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
@@ -51,7 +50,7 @@ func promoting(sw *roster.Switch) bool {
 
 // noteInterrupted records that dismiss has failed, if the switch may have stopped its new server.
 func (r *Runner) noteInterrupted(ctx context.Context, sw *roster.Switch) error {
-	if !promoting(sw) || sw.Stopped || r.fleet.Stream.Status().Node.Format < formats.Interrupted {
+	if !promoting(sw) || sw.Stopped {
 		return nil
 	}
 	return r.fleet.Store.During(sw).Put(ctx, roster.InterruptedPrefix+sw.To, meta.Encode(true))

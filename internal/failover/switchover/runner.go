@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/ddlwatch"
 	"kingbus/internal/failover/detect"
@@ -167,7 +166,7 @@ func (r *Runner) step(ctx context.Context, sw *roster.Switch) error {
 		err := r.checkAfterRestarts(ctx, sw, now)
 		r.noteFormer(sw)
 		sw.Started = r.now().UTC() // until here no client was kept from writing
-		sw.Drains = !sw.Failover && r.fleet.Stream.Status().Node.Format >= formats.Drain
+		sw.Drains = !sw.Failover
 		return err
 	}
 	to, err := now.Server(sw.To)

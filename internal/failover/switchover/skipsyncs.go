@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -29,8 +28,7 @@ const (
 
 // skipSyncs lets the new server of a failover skip syncs if it has a backlog. The failover goes on if that fails.
 func (r *Runner) skipSyncs(ctx context.Context, sw *roster.Switch, to fleet.Listed, set gtid.Set) {
-	if to.Read().Lacks(set).Count() < r.skipBacklog || sw.Stopped ||
-		r.fleet.Stream.Status().Node.Format < formats.SkippedSyncs {
+	if to.Read().Lacks(set).Count() < r.skipBacklog || sw.Stopped {
 		return
 	}
 	servers := r.fleet.Now().Managed()

@@ -241,26 +241,6 @@ func testSilentReplica(t *testing.T) {
 	keepOnce(t, r)
 }
 
-// TestAddDuringUpgrade: older nodes could not read the settings of servers that kingbus can only follow.
-func TestAddDuringUpgrade(t *testing.T) { bubble.Test(t, testAddDuringUpgrade) }
-
-func testAddDuringUpgrade(t *testing.T) {
-	c, r := newCluster(t, startFake(t, "db1", uuidOne))
-	whole, limited := startFake(t, "db2", uuidTwo).Server, startFake(t, "db3", uuidThree).Server
-	limited.Unguarded = "its account lacks RELOAD"
-	for _, tc := range []struct {
-		mysqlctl.Server
-		format  uint16
-		refused bool
-	}{{whole, 3, false}, {limited, limitedFormat - 1, true}, {limited, limitedFormat, false}} {
-		c.status.Node.Format = tc.format
-		m := r.parts()
-		if err := m.Add(t.Context(), tc.Server); errors.Is(err, ErrUpgrade) != tc.refused || !tc.refused && err != nil {
-			t.Errorf("%s in format %d: %v", tc.Name, tc.format, err)
-		}
-	}
-}
-
 // TestCheckedBeforeChange: a MariaDB starts with a configuration that is no longer right. kingbus
 // changes the server before the regular check comes, and could not see the configuration after
 // that.

@@ -2,7 +2,6 @@ package switchover
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -56,12 +55,8 @@ func TestPriorities(t *testing.T) {
 func TestPause(t *testing.T) { bubble.Test(t, testPause) }
 
 func testPause(t *testing.T) {
-	c, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
-	hostOf(r).failover, c.status.Node.Format = variable.FailoverFollow, pauseFormat-1
-	if err := r.parts().Pause(t.Context(), time.Hour); !errors.Is(err, meta.ErrOldFormat) {
-		t.Errorf("during an upgrade: %v", err)
-	}
-	c.status.Node.Format = pauseFormat
+	_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
+	hostOf(r).failover = variable.FailoverFollow
 	if err := r.parts().Pause(t.Context(), 10*time.Minute); err != nil {
 		t.Fatal(err)
 	}

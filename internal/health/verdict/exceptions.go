@@ -84,7 +84,7 @@ func (l Loss) Names(id ExceptionID, viaPort bool) bool {
 func exceptionsOf(f Facts) (list Exceptions) {
 	// These are the values of Exception.PrimaryListen. The port holds responses only for a source that kingbus
 	// would replace itself.
-	all, direct := true, !f.Managed || f.Follow || f.UncheckedPort || len(f.FaultyPorts()) > 0
+	all, direct := true, !f.Managed || f.Follow || len(f.FaultyPorts()) > 0
 	add := func(applies bool, id ExceptionID, clients bool, text string) {
 		if applies {
 			list = append(list, Exception{ID: id, Text: text, PrimaryListen: clients})

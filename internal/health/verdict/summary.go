@@ -20,9 +20,8 @@ type Summary struct {
 
 // Situation is what a node knows in addition to the Facts about the source. No decision depends on it.
 type Situation struct {
-	// NoSource means that no source is configured. Old means that the node is older than 0.4.0, and has
-	// only Facts.Linked and Facts.Guarantee.
-	NoSource, Old bool
+	// NoSource means that no source is configured.
+	NoSource bool
 	// Unaccepted is why the node's primary-listen forwards nothing to the source, or "".
 	Unaccepted string
 	// Leaderless is nil while the node knows a leader.
@@ -82,10 +81,7 @@ func Summarize(f Facts, s Situation) Summary {
 	}
 	out.Failover.Estimate = estimateOf(f, out.Failover)
 	out.Failover.DespiteLoss = f.Managed && f.UnacceptedLoss() != ""
-	switch last := s.Failover; {
-	case s.Old:
-		out.LastFailover.Text = tooOld
-	case last != nil:
+	if last := s.Failover; last != nil {
 		out.LastFailover = *last
 		out.LastFailover.Text = moment(last.At) + " UTC: " + last.Text
 	}
@@ -101,8 +97,6 @@ func Summarize(f Facts, s Situation) Summary {
 }
 
 const unknownHeadline = "not known whether applications can write"
-
-const tooOld = "not known: this node is older than 0.4.0"
 
 // unseenLoss is for a link that outlives the leader's queries. The guarantee can then have any age.
 const unseenLoss = "not known: kingbus cannot read the settings of the source now. Nothing is lost, " +
@@ -121,10 +115,6 @@ func verdictIn(f Facts, s Situation) Verdict {
 		return unknown("this node belongs to no cluster yet", "not known: this node belongs to no cluster yet")
 	case s.NoSource:
 		return unknown("no source is configured", "not known: no source is configured")
-	case s.Old:
-		v := unknown("this node is older than 0.4.0", tooOld)
-		v.Loss = lossOf(f)
-		return v
 	case s.Leaderless != nil && f.Forwarding:
 		return inEmergency(f, s.Leaderless)
 	case s.Leaderless != nil:

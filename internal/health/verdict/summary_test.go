@@ -23,7 +23,6 @@ func TestSummarize(t *testing.T) {
 	checkSummaries(t, map[string]summaryCase{
 		"all is well": {nil, Situation{}, "free nothing ready", "nothing that blocks"},
 		"no source":   {nil, Situation{NoSource: true}, "unknown unknown unknown", "no source"},
-		"an old node": {nil, Situation{Old: true}, "unknown nothing unknown", "older than"},
 		"no cluster":  {nil, Situation{Leaderless: &Leaderless{}}, "unknown unknown unknown", "no cluster"},
 		"an election": {nil, Situation{Leaderless: &Leaderless{Voters: 3}}, "unknown unknown unknown", "electing"},
 		"no majority": {nil, Situation{Leaderless: ended}, "blocked unknown blocked", "without k2 and k3"},

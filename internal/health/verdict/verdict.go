@@ -22,10 +22,7 @@ type Facts struct {
 	// PromotedStrict means that kingbus has promoted the source with strict semi-sync. It counts only until the
 	// Guarantee is known.
 	PromotedStrict bool
-	// UncheckedPort means that an older node may forward applications, and does not report whether it checks
-	// responses. Ports are the nodes that report that they do not. No failover depends on either.
-	UncheckedPort bool
-	Ports         []Port
+	Ports          []Port
 	// Paths has each node with primary-listen. Orphans are those of the leader. No failover depends on either.
 	Paths   []Path
 	Orphans []Orphans

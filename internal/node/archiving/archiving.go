@@ -34,8 +34,6 @@ type Config struct {
 	Memory    *budget.Budget
 	Requests  *meta.Requests
 	Reports   *meta.Reports
-	// Hold is what retention keeps for the archive.
-	Hold *upload.Hold
 	// Cluster returns this node's view of its cluster.
 	Cluster func() api.Cluster
 }
@@ -89,7 +87,7 @@ func (a *Archiver) Prepare(p Progress) {
 
 func (a *Archiver) prepareUploads(p Progress) {
 	a.uploader = upload.New(upload.Config{
-		Archive: a.archive, Stream: a.Stream, Node: a.Settings.Peers.Name, Lag: a.Settings.Archive.Lag, Hold: a.Hold,
+		Archive: a.archive, Stream: a.Stream, Node: a.Settings.Peers.Name, Lag: a.Settings.Archive.Lag,
 		Retention:    func() archive.Retention { return a.Variables.Values().Archive },
 		Overdue:      func() time.Duration { return a.Variables.Values().BackupOverdue },
 		CommitsWait:  p.CommitsWait,

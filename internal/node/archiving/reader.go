@@ -91,7 +91,7 @@ func (a *Archiver) ConfirmRetention(ctx context.Context) error {
 	if err := a.Stream.CatchUp(ctx); err != nil { // the change of the variables comes first
 		return err
 	}
-	return upload.Confirm(ctx, a.Stream, a.Variables.Values().Archive.In(a.Stream.Status().Node.Format))
+	return upload.Confirm(ctx, a.Stream, a.Variables.Values().Archive)
 }
 
 // PreviewRetention implements admin.Archive.

@@ -19,15 +19,6 @@ import (
 	"kingbus/internal/settings/password"
 )
 
-// canRotate returns an error while a node may not know that the cluster stores the password for forwarded reads.
-func (c *Keeper) canRotate() error {
-	record, _ := formats.Find(formats.Setting, password.KeyPrefix)
-	if format := c.Stream.Cluster().Status().Format; format < record.Since {
-		return meta.TooEarly("the rotation of passwords", record.Since, format)
-	}
-	return nil
-}
-
 // Passwords implements admin.Credentials.
 func (c *Keeper) Passwords(ctx context.Context) (all password.Passwords, err error) {
 	if err := c.Stream.CatchUp(ctx); err != nil {
@@ -71,9 +62,6 @@ func (c *Keeper) Passwords(ctx context.Context) (all password.Passwords, err err
 			all.Rotated[user] = r
 		}
 	}
-	if err := c.canRotate(); err != nil {
-		all.Obstacle = err.Error()
-	}
 	return all, nil
 }
 
@@ -82,9 +70,6 @@ func (c *Keeper) Rotating() []string { return password.Unfinished(c.Stream.Setti
 
 // AdvanceRotation implements admin.Credentials.
 func (c *Keeper) AdvanceRotation(ctx context.Context, q password.RotationStage) error {
-	if err := c.canRotate(); err != nil {
-		return err
-	}
 	return meta.Decide(ctx, c.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		values, err := password.Advance(now, q)
 		if err == nil && c.recordsUnlogged() {

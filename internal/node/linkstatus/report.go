@@ -2,7 +2,6 @@ package linkstatus
 
 import (
 	"errors"
-	"strings"
 	"time"
 
 	"kingbus/internal/admin/api"
@@ -18,8 +17,8 @@ type Report struct {
 	source.IOThread
 	NextStep   string           `json:"next_step,omitempty"`
 	KeyRefused bool             `json:"key_refused,omitempty"` // see ports.Admission
-	SemiSync   *semisync.Status `json:"semi_sync,omitempty"`   // nil in reports of an older version
-	Cause      *Cause           `json:"cause,omitempty"`       // nil up to 0.4.0: call Why
+	SemiSync   *semisync.Status `json:"semi_sync,omitempty"`
+	Cause      Cause            `json:"cause"`
 }
 
 // Cause is why the leader has no link. source.Status describes the fields.
@@ -28,19 +27,6 @@ type Cause struct {
 	Diverged   bool   `json:"diverged,omitempty"`
 	Lost       bool   `json:"lost,omitempty"`
 	LoginsHang bool   `json:"logins_hang,omitempty"`
-}
-
-// Why returns why the leader has no link. A leader up to 0.4.0 says that only in its texts, and no other
-// function reads them.
-func (l *Report) Why() Cause {
-	if l.Cause != nil {
-		return *l.Cause
-	}
-	return Cause{
-		Error:    strings.TrimSuffix(l.IOError, "; "+l.NextStep),
-		Diverged: l.Running == "No" && strings.Contains(l.NextStep, "kingbus source new-history"),
-		Lost:     strings.Contains(l.NextStep, "`kingbus source failover`"),
-	}
 }
 
 // datedLink is a Report, with the time when it was created. The report is nil if the leader has no
@@ -83,7 +69,7 @@ func (k *Link) Own() *Report {
 		if s.IOErrno != 0 { // otherwise, the error is an old one
 			cause.Error = roster.Clip(s.Error)
 		}
-		l = &Report{s.IOThread, s.NextStep[:min(len(s.NextStep), maxReportAdvice)], k.keyRefused(), &semi, &cause}
+		l = &Report{s.IOThread, s.NextStep[:min(len(s.NextStep), maxReportAdvice)], k.keyRefused(), &semi, cause}
 	}
 	k.sent.Store(&datedLink{at: time.Now(), Report: l})
 	return l

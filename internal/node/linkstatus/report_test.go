@@ -12,7 +12,7 @@ func TestLinkReport(t *testing.T) {
 	const older = `{"running": "No", "state": "Connecting to source", "tls": true, "by_gtid": true,
 		"received": {"file": "b.000007", "pos": 1234}, "behind": 1500000000, "known": true, "errno": 13117,
 		"error": "the source is behind", "error_at": "2026-01-02T03:04:05Z", "next_step": "wait",
-		"key_refused": true, "heartbeats": 7, "heartbeat_at": "2026-01-02T03:04:06Z"}`
+		"key_refused": true, "cause": {}, "heartbeats": 7, "heartbeat_at": "2026-01-02T03:04:06Z"}`
 	var l Report
 	if err := json.Unmarshal([]byte(older), &l); err != nil {
 		t.Fatal(err)
@@ -30,22 +30,5 @@ func TestLinkReport(t *testing.T) {
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %s, want %s", b, older)
-	}
-}
-
-// TestLinkCause: the texts count only in the report of an older leader.
-func TestLinkCause(t *testing.T) {
-	const reset = `"running": "No", "error": "reset; kingbus source new-history",
-		"next_step": "kingbus source new-history"`
-	for fields, want := range map[string]Cause{
-		reset:                         {Error: "reset", Diverged: true},
-		reset + `, "cause": {}`:       {},
-		`"cause": {"diverged": true}`: {Diverged: true},
-		"\"next_step\": \"run `kingbus source failover`\"": {Lost: true},
-	} {
-		var l Report
-		if err := json.Unmarshal([]byte("{"+fields+"}"), &l); err != nil || l.Why() != want {
-			t.Errorf("%s: got %+v and %v, want %+v", fields, l.Why(), err, want)
-		}
 	}
 }

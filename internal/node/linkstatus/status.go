@@ -152,7 +152,7 @@ func (k *Link) showLeader(s *source.Status, st stream.Status, leader string) {
 		s.ByGTID = st.Source.Variables["gtid_mode"] == "ON"
 		return
 	}
-	cause := l.Why()
+	cause := l.Cause
 	s.IOThread, s.Diverged, s.Lost, s.LoginsHang = l.IOThread, cause.Diverged, cause.Lost, cause.LoginsHang
 	s.Error, s.ErrorAt, s.NextStep, s.Received = cause.Error, l.IOErrorAt, l.NextStep, l.Read
 	if end := st.SourceEnd; s.Read.File < end.File || s.Read.File == end.File && s.Read.Pos < end.Pos {

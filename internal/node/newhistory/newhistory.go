@@ -14,7 +14,6 @@ import (
 
 	"kingbus/internal/admin"
 	"kingbus/internal/admin/api"
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/logins"
@@ -99,9 +98,6 @@ func (p *Planner) planHistory(
 	if err != nil {
 		return c, plan, err
 	}
-	if format := p.Stream.Cluster().Status().Format; format < formats.Skipped && !r.Skipped.IsEmpty() {
-		return c, plan, meta.TooEarly("--skipped, unlike --reused,", formats.Skipped, format)
-	}
 	r.Reused.AddSet(r.Skipped)
 	puller, err := p.Uplink.NewPuller(f)
 	if err == nil {
@@ -168,9 +164,6 @@ func (p *Planner) followingNow(ctx context.Context) (*logins.Following, error) {
 	defer cancel()
 	if err := p.Stream.CatchUp(ctx); err != nil {
 		return nil, admin.NewError(api.CodeNoLeader, "this node cannot reach a majority: "+err.Error(), "")
-	}
-	if format := p.Stream.Cluster().Status().Format; format < formats.Histories {
-		return nil, meta.TooEarly("a new history", formats.Histories, format)
 	}
 	if last, err := p.Fleet.Store.Switch(); err != nil || last != nil && !last.Ended() {
 		return nil, cmp.Or(err, roster.ErrBusy)

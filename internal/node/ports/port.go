@@ -245,14 +245,3 @@ func (p *Port) Status() *primaryproxy.Status {
 	s.Closed, s.Unaccepted = p.closed(), p.unaccepted(p.Router.LastKnown())
 	return &s
 }
-
-// UncheckedPort reports whether a running node may have primary-listen, and is too old to say whether it checks
-// responses.
-func (p *Port) UncheckedPort() bool {
-	for name := range p.Addresses.All() {
-		if r, ok := p.Applications.section.Of(name); !ok || r.Listens && !p.Monitor.ReportsPort(name) {
-			return true
-		}
-	}
-	return false
-}

@@ -173,7 +173,7 @@ func (n *Node) askNode(ctx context.Context, m Member, q question) (reply, error)
 		if answer, err := n.exchange(ctx, c, m.ID, q); err == nil {
 			return answer, answer.err()
 		}
-		// The node has restarted, or runs an older version, which answers only one request.
+		// The node has restarted, or has closed the idle connection.
 	}
 	c, _, err := n.peers.dial(ctx, peer.KindCall, m)
 	if err != nil {

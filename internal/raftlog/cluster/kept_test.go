@@ -89,22 +89,22 @@ func testFrequent(t *testing.T) {
 	ask(frequent, "at a new leader", 1)
 }
 
-// TestFrequentAtOlderLeader: an older leader answers one request, and closes the connection. The asker may
+// TestFrequentAfterClose: the leader answers one request, and closes the connection. The asker may
 // notice that before or after it has sent the next request.
-func TestFrequentAtOlderLeader(t *testing.T) {
+func TestFrequentAfterClose(t *testing.T) {
 	for name, late := range map[string]bool{"before": false, "after": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) { testFrequentAtOlderLeader(t, late) })
+			bubble.Test(t, func(t *testing.T) { testFrequentAfterClose(t, late) })
 		})
 	}
 }
 
-func testFrequentAtOlderLeader(t *testing.T, late bool) {
+func testFrequentAfterClose(t *testing.T, late bool) {
 	g := newGroup(t, "n1", "n2", "n3")
 	var answers, used atomic.Int32
 	for _, m := range g.nodes {
 		m.change = func(c *Config) {
-			c.Listener = olderListener{c.Listener, late, &used}
+			c.Listener = closingListener{c.Listener, late, &used}
 			c.Answer = func(_ context.Context, body json.RawMessage) (json.RawMessage, error) {
 				answers.Add(1)
 				return body, nil
@@ -127,14 +127,14 @@ func testFrequentAtOlderLeader(t *testing.T, late bool) {
 	}
 }
 
-// olderListener accepts connections that end after one answer to AskLeader.
-type olderListener struct {
+// closingListener accepts connections that end after one answer to AskLeader.
+type closingListener struct {
 	net.Listener
 	late bool          // a connection ends only when the next request arrives
 	used *atomic.Int32 // counts the connections with an answer
 }
 
-func (l olderListener) Accept() (net.Conn, error) {
+func (l closingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -144,7 +144,7 @@ func (l olderListener) Accept() (net.Conn, error) {
 
 type olderConn struct {
 	net.Conn
-	from     olderListener
+	from     closingListener
 	answered atomic.Bool
 }
 

@@ -22,21 +22,19 @@ type report struct {
 	// HoldFormat is Peering.HoldFormat.
 	HoldFormat uint16 `json:"hold_format,omitempty"`
 	// Full means that the disk has no space for events.
-	// FullSince is when this process first saw that. Versions before 0.4.0 do not report it.
+	// FullSince is when this process first saw that.
 	Full      bool      `json:"full,omitempty"`
 	FullSince time.Time `json:"full_since,omitzero"`
 	// Hangs means that the node has been busy with the same append or apply for a long time, or that
 	// its disk refuses a part of the log.
 	Hangs      bool      `json:"hangs,omitempty"`
 	Installing *Progress `json:"installing,omitempty"`
-	// Received counts the bytes of payloads that leaders have sent to this process. It is nil in the
-	// reports of older versions.
-	Received *uint64 `json:"received,omitempty"`
+	// Received counts the bytes of payloads that leaders have sent to this process.
+	Received uint64 `json:"received"`
 	// Addresses has the addresses that members reported when they last connected to this node, by
 	// Raft id. If two nodes have both moved, they find each other through a third one.
 	Addresses map[uint64]string `json:"addresses,omitempty"`
-	// Endpoints has the IP address and port of this node and of those that it hears, by Raft id. Versions before 0.8.0
-	// do not report it.
+	// Endpoints has the IP address and port of this node and of those that it hears, by Raft id.
 	Endpoints map[uint64]netip.AddrPort `json:"endpoints,omitempty"`
 	// Extra is the result of Config.Extra.
 	Extra json.RawMessage `json:"extra,omitempty"`
@@ -67,7 +65,7 @@ func (n *Node) raftReport() report {
 	if since := n.fullSince.Load(); since != nil {
 		r.Full, r.FullSince = true, *since
 	}
-	r.Received = new(n.peers.received.Load())
+	r.Received = n.peers.received.Load()
 	r.Addresses, r.Endpoints = n.peers.announcedAddresses(), n.peers.endpoints()
 	return r
 }

@@ -94,10 +94,10 @@ func (n *Node) surveyVoters(st raft.Status) (received, successor uint64) {
 	voters, able := n.group().Voters, 0
 	for _, id := range voters {
 		r, heard := n.peers.reportOf(id)
-		if id == n.id || !heard || r.Received == nil {
+		if id == n.id || !heard {
 			continue
 		}
-		received += *r.Received
+		received += r.Received
 		if r.Full || r.Hangs || r.Installing != nil {
 			continue
 		}

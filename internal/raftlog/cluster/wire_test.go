@@ -19,10 +19,11 @@ import (
 // versions of kingbus read and write the same messages.
 func TestWireJSON(t *testing.T) {
 	for want, v := range map[string]any{
-		`{"name":"n1","address":"a:1","max_format":1,"leader":"5","first":2,"last":9,"applied":8}`: report{
+		`{"name":"n1","address":"a:1","max_format":1,"leader":"5","first":2,"last":9,"applied":8,` +
+			`"received":0}`: report{
 			Name: "n1", Address: "a:1", MaxFormat: 1, Leader: 5, First: 2, Last: 9, Applied: 8},
 		`{"name":"n1","address":"a:1","max_format":1,"leader":"0","first":2,"last":9,"applied":8,"full":true,` +
-			`"installing":{"done":1,"total":2,"seconds":0.5},"extra":{"needs":3}}`: report{
+			`"installing":{"done":1,"total":2,"seconds":0.5},"received":0,"extra":{"needs":3}}`: report{
 			Name: "n1", Address: "a:1", MaxFormat: 1, First: 2, Last: 9, Applied: 8, Full: true,
 			Installing: &Progress{Done: 1, Total: 2, Seconds: 0.5},
 			Extra:      json.RawMessage(`{"needs":3}`)},

@@ -33,8 +33,7 @@ func Verbatim(ctx context.Context) context.Context {
 // ErrOldFormat. If ctx is from Automatic, or the setting is an event, it leaves the field out
 // instead. It does not modify values.
 //
-// Fit also refuses a key that package formats does not declare, and an operator's change of a
-// binding setting that the format lacks. It accepts the removal of any key.
+// Fit also refuses a key that package formats does not declare. It accepts the removal of any key.
 func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) (map[string]json.RawMessage, error) {
 	out := maps.Clone(values)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
@@ -45,9 +44,6 @@ func Fit(ctx context.Context, format uint16, values map[string]json.RawMessage) 
 			return nil, err
 		}
 		record, _ := formats.Find(formats.Setting, key)
-		if record.Binding() && record.Since > format && byOperator(ctx) {
-			return nil, TooEarly(fmt.Sprintf("the setting %.100q", key), record.Since, format)
-		}
 		var fields map[string]json.RawMessage
 		if len(record.Later) == 0 || json.Unmarshal(values[key], &fields) != nil {
 			continue
@@ -94,12 +90,6 @@ func variables(values map[string]json.RawMessage) map[string]json.RawMessage {
 		return nil
 	}
 	return set
-}
-
-// byOperator reports whether an operator waits for the change. Upkeep of an existing setting, such
-// as moving a slot, has no context from WithCatchUp.
-func byOperator(ctx context.Context) bool {
-	return ctx.Value(catchUpKey{}) != nil && ctx.Value(automaticKey{}) == nil
 }
 
 // TooEarly returns the ErrOldFormat for something that needs a later format.

@@ -67,28 +67,6 @@ func TestFitUndeclared(t *testing.T) {
 	}
 }
 
-// TestFitBinding: an operator gets no slot, managed server or switchover in a cluster of format 2.
-// The upkeep of existing ones goes on.
-func TestFitBinding(t *testing.T) {
-	operator := WithCatchUp(t.Context(), func(context.Context) error { return nil })
-	for key, want := range map[string]error{
-		"slots/s": ErrOldFormat, "server/db1": ErrOldFormat, "switch": ErrOldFormat, "reads/u@%": nil,
-	} {
-		values := map[string]json.RawMessage{key: json.RawMessage(`{}`)}
-		if _, err := Fit(operator, 2, values); !errors.Is(err, want) {
-			t.Errorf("%s: got %v, want %v", key, err, want)
-		}
-		if _, err := Fit(operator, 3, values); err != nil {
-			t.Errorf("%s in format 3: %v", key, err)
-		}
-		for _, ctx := range []context.Context{t.Context(), Automatic(operator)} {
-			if _, err := Fit(ctx, 2, values); err != nil {
-				t.Errorf("upkeep of %s: %v", key, err)
-			}
-		}
-	}
-}
-
 // TestCheckVariables: a variable of a later format gets no new value. If it is stored already, it
 // blocks neither its own removal nor other changes.
 func TestCheckVariables(t *testing.T) {

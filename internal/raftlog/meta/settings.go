@@ -56,10 +56,8 @@ var (
 	// ErrUncertain is returned if the leader was lost while a change was on its way. The change may
 	// or may not have been made.
 	ErrUncertain = errors.New("it is not known whether the change was made: check, and repeat it if it was not")
-	// ErrOldFormat is returned while a node of the cluster does not support settings, or a field
-	// of one: see Fit.
-	ErrOldFormat error = &Refusal{Code: oldFormat, Text: "a node of the cluster is down, or runs an older " +
-		"kingbus without cluster settings: start or upgrade the node, or remove it"}
+	// ErrOldFormat is returned for a change that the cluster's data format lacks: see TooEarly.
+	ErrOldFormat error = &Refusal{Code: oldFormat, Text: "the cluster still writes an older data format"}
 )
 
 // Change is a change of settings, as the log has it. The value null removes a setting.

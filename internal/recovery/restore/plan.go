@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -171,9 +170,6 @@ func (r *Restorer) planFor(
 	k, err := r.check(ctx, c, st, place, found)
 	if err != nil || len(*found) > 0 {
 		return err
-	}
-	if format := r.Binlog.Status().Node.Format; format < formats.Replay && st.left(place) > 0 && !st.replays(place) {
-		return meta.TooEarly("a restore", formats.Replay, format) // older nodes cannot read its account
 	}
 	p.Version, p.Executed = st.Version, st.Executed
 	p.Left = st.left(place) + k.again.Count() - r.leftOut(st).Count()

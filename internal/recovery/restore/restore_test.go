@@ -18,7 +18,6 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
@@ -667,28 +666,6 @@ func testFilter(t *testing.T) {
 	}
 	if !maps.Equal(r.server.variables, was) || r.server.replica != nil || len(r.Users.Table().All()) > 0 {
 		t.Errorf("it has changed: %v %v", r.server.variables, r.server.replica)
-	}
-}
-
-// upgrading is the binlog of a cluster that still has nodes of 0.2.0.
-type upgrading struct{ Binlog }
-
-func (u upgrading) Status() stream.Status {
-	status := u.Binlog.Status()
-	status.Node.Format = 3
-	return status
-}
-
-// TestPlanDuringUpgrade: the plan fails if the cluster cannot store the account for the replay.
-func TestPlanDuringUpgrade(t *testing.T) {
-	r := newRig(t)
-	r.Binlog = upgrading{r.Binlog}
-	if _, err := r.Plan(t.Context(), target, at(5)); !errors.Is(err, meta.ErrOldFormat) {
-		t.Errorf("got %v", err)
-	}
-	r.server.executed = sourceUUID + ":1-10"
-	if p, err := r.Plan(t.Context(), target, Moment{Latest: true}); err != nil || p.Left != 0 {
-		t.Errorf("with nothing to replay: %+v, %v", p, err)
 	}
 }
 

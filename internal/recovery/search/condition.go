@@ -2,7 +2,6 @@ package search
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 
 	"kingbus/internal/mysql/lexer"
@@ -185,11 +184,3 @@ func Changed(column string) string {
 
 // compares reports whether a condition needs the collation of its column.
 func (c condition) compares() bool { return len(c.values) > 0 && c.op != opExact }
-
-// OnlyExact reports whether all conditions have the form COLUMN=VALUE. Older nodes refuse the others.
-func (f Filter) OnlyExact() bool {
-	return !slices.ContainsFunc(f.Where, func(text string) bool {
-		_, ok := parseExact(text)
-		return !ok
-	})
-}

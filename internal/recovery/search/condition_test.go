@@ -110,9 +110,6 @@ func FuzzCondition(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if where[0].compares() && (Filter{Where: []string{text}}).OnlyExact() {
-			t.Errorf("an older node would accept %q", text)
-		}
 		where[0].column = "@1"
 		for _, c := range someColumns() {
 			if holds := newRowFilter(where, &rows.Table{Columns: []rows.Column{c}}).tests[0].holds; holds != nil {

@@ -1,10 +1,5 @@
 package semisync
 
-import (
-	"cmp"
-	"encoding/json"
-)
-
 // ChainState says what acknowledgements to the source wait for. Programs compare the texts, too, so they
 // must not change.
 type ChainState string
@@ -80,17 +75,4 @@ const (
 var codes = map[State]Code{
 	StateOff: CodeOff, StateDeferred: CodeDeferred, StateUnknown: CodeUnknown, StateWaiting: CodeWaiting,
 	StateAsync: CodeAsync, StateDisabled: CodeDisabled, StateAside: CodeAside,
-}
-
-// UnmarshalJSON also reads what an older version has written, which has no codes.
-func (s *Status) UnmarshalJSON(b []byte) error {
-	type plain Status
-	if err := json.Unmarshal(b, (*plain)(s)); err != nil {
-		return err
-	}
-	s.Code = cmp.Or(s.Code, codes[s.State])
-	if c := s.Chain; c != nil {
-		c.Code = cmp.Or(c.Code, chainCodes[c.State])
-	}
-	return nil
 }

@@ -1,7 +1,6 @@
 package semisync
 
 import (
-	"encoding/json"
 	"testing"
 
 	"kingbus/internal/settings/acking"
@@ -32,18 +31,5 @@ func TestCodes(t *testing.T) {
 		if got := chainCodes[state]; got != want {
 			t.Errorf("%s: got code %q, want %q", state, got, want)
 		}
-	}
-}
-
-// TestCodesOfOlderVersion: the codes are known even if the leader runs a version that does not report
-// them.
-func TestCodesOfOlderVersion(t *testing.T) {
-	var s Status
-	const older = `{"state": "the source waits for kingbus", "chain": {"state": "the quorum and the replicas"}}`
-	if err := json.Unmarshal([]byte(older), &s); err != nil {
-		t.Fatal(err)
-	}
-	if s.Code != CodeWaiting || s.Chain.Code != ChainCodeWaits {
-		t.Errorf("got %q and %q", s.Code, s.Chain.Code)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
@@ -47,9 +46,9 @@ func TestMariaAfterReset(t *testing.T) {
 	}
 	f.before = func(binlog.Position) (gtid.Position, bool, error) { return gtid.Position{}, true, nil }
 	s := standing{
-		format: formats.MariaGTIDs, transactions: 4,
-		source:    stream.Source{UUID: MariaUUID(2), ServerID: 2, Version: binlogtest.MariaVersion},
-		histories: history.List{{Number: 2, Server: MariaUUID(2), Abandoned: mariaState("0-1-4")}},
+		transactions: 4,
+		source:       stream.Source{UUID: MariaUUID(2), ServerID: 2, Version: binlogtest.MariaVersion},
+		histories:    history.List{{Number: 2, Server: MariaUUID(2), Abandoned: mariaState("0-1-4")}},
 	}
 	if p, err := makePlan(f, s, follow.Start{}, 1<<32-1); err != nil || !p.byDomain || !p.newFiles {
 		t.Errorf("got %+v, %v", p, err)

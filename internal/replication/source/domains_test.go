@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/storage/history"
@@ -104,7 +103,7 @@ func TestInFiles(t *testing.T) {
 
 // TestEmptyHistory: a history that has abandoned all transactions still knows where to begin.
 func TestEmptyHistory(t *testing.T) {
-	s := standing{format: formats.Histories, transactions: 1, histories: history.List{{Number: 2}}}
+	s := standing{transactions: 1, histories: history.List{{Number: 2}}}
 	if !s.knowsDomains() {
 		t.Error("the stream does not know its domains")
 	}

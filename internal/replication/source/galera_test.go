@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
@@ -107,7 +106,7 @@ func TestGaleraPlans(t *testing.T) {
 		maps.Copy(variables, tc.followed)
 		NodeOf(tc.followed).note(variables)
 		s := standing{
-			format: formats.MariaGTIDs, at: binlog.Position{File: "binlog.000008", Pos: 550}, transactions: 100,
+			at: binlog.Position{File: "binlog.000008", Pos: 550}, transactions: 100,
 			executed: mariaState("1-11-100"), source: stream.Source{
 				UUID: cmp.Or(tc.uuid, MariaUUID(11)), ServerID: 11, Version: f.version, Variables: variables,
 			},

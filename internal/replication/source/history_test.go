@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
@@ -210,7 +209,7 @@ func TestDifference(t *testing.T) {
 		if c.deleted != "" {
 			st.Deleted = stream.DeletedDomains{{Last: mariaPosition(c.deleted), Before: lettered("0-1-3")}}
 		}
-		here := standing{source: st.Source, executed: st.Executed, format: formats.Histories}
+		here := standing{source: st.Source, executed: st.Executed}
 		compare := func(g gtid.GTID) (gtid.GTID, bool, error) { return g, !lettered(c.differ).Contains(g), nil }
 		d := difference{f: f, here: here, st: st, start: file, compare: compare}
 		d.first = func(sid gtid.SID) (gtid.GTID, error) { return gtid.GTID{SID: sid, GNO: gtid.MinGNO}, nil }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 )
@@ -56,7 +55,7 @@ func lostHistory(at binlog.Position, missing gtid.Set) *Problem {
 func continuePlan(f *facts, s standing) (plan, error) {
 	p := plan{at: s.at, imported: s.unexplained(f)}
 	// At the beginning of a file, no format description is stored yet.
-	if s.at.Pos <= binlog.MagicSize || s.replaced == s.at || s.format < formats.Settings {
+	if s.at.Pos <= binlog.MagicSize || s.replaced == s.at {
 		return p, checkPurged(f, s)
 	}
 	return p, nil

@@ -3,7 +3,6 @@ package source
 import (
 	"testing"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
@@ -39,7 +38,6 @@ func TestImportPlan(t *testing.T) {
 		s := standing{
 			source: stream.Source{UUID: fakeUUID, Variables: map[string]string{"gtid_mode": "ON"}},
 			at:     binlog.Position{File: "binlog.000008", Pos: 550}, executed: mustSet(fakeUUID + ":1-60"),
-			format: formats.Newest,
 		}
 		tc.change(f, &s)
 		p, err := makePlan(f, s, follow.Start{}, 1<<32-1)

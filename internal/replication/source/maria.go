@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/storage/history"
@@ -58,35 +57,19 @@ func (s *standing) otherMaria(f *facts) bool {
 // it is the same server, even if its server_id has changed.
 func (f *facts) linkID(s standing, p plan) string {
 	switch {
-	case f.maria && s.format < formats.MariaGTIDs:
-		return ""
 	case f.maria && !s.fresh && !p.newFiles && s.at.File != "":
-		return cmp.Or(s.source.UUID, MariaUUID(s.source.ServerID)) // links before formats.MariaGTIDs had no UUID
+		return cmp.Or(s.source.UUID, MariaUUID(s.source.ServerID)) // links before format 5 had no UUID
 	case p.newFiles && f.node.Cluster != "": // the UUID tells the stream whose files its position refers to
 		return f.id() + "@" + f.node.ID
 	}
 	return f.id()
 }
 
-// errUpgraded ends a link to a MariaDB server that began before formats.MariaGTIDs, at the first
-// file after the upgrade. Only a newer link names the source. Without that name, no other server
-// could take its place.
-var errUpgraded = fmt.Errorf("%w, because all nodes know the GTIDs of MariaDB now", errRenewed)
-
-// upgraded returns errUpgraded if it is time for that.
-func (r *receiver) upgraded() error {
-	if r.unnamed && r.s.cfg.Stream.Status().Node.Format >= formats.MariaGTIDs {
-		return errUpgraded
-	}
-	return nil
-}
-
 // knowsDomains reports whether it is known up to where the stream has the transactions of a MariaDB
-// server. A stream from before formats.MariaGTIDs learns that from the next file of the source.
+// server. A stream from before format 5 learns that from the next file of the source.
 func (s *standing) knowsDomains() bool {
 	h := s.histories.Get(s.histories.Current()) // it may have begun with no transaction at all
-	return s.format >= formats.MariaGTIDs &&
-		(s.transactions == 0 || !s.executed.IsEmpty() || h.Number > 1 && !h.WithoutGTIDs)
+	return s.transactions == 0 || !s.executed.IsEmpty() || h.Number > 1 && !h.WithoutGTIDs
 }
 
 // mariaPlan returns the plan for a MariaDB server, if the stream knows its own GTIDs and is not empty.

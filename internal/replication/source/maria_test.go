@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/follow"
@@ -272,10 +271,6 @@ var mariaPlans = map[string]struct {
 		resetMaria(f, s)
 		s.executed = gtid.Set{}
 	}, KindReset, "", false, false},
-	"older nodes": {"0-1-120,1-1-5", "0-1-100,1-1-5", "", func(f *facts, s *standing) {
-		resetMaria(f, s)
-		s.format = formats.MariaGTIDs - 1
-	}, KindReset, "", false, false},
 }
 
 // TestMariaPurgedMeanwhile: the oldest file is purged after it was listed. That is no sign of a reset.
@@ -288,7 +283,7 @@ func TestMariaPurgedMeanwhile(t *testing.T) {
 	f.begins = func(string) (gtid.Set, error) { return gtid.Set{}, gone }
 	f.before = func(binlog.Position) (gtid.Position, bool, error) { return gtid.Position{}, false, nil }
 	s := standing{
-		format: formats.MariaGTIDs, at: binlog.Position{File: "binlog.000008", Pos: 550}, executed: f.executed,
+		at: binlog.Position{File: "binlog.000008", Pos: 550}, executed: f.executed,
 		source: stream.Source{UUID: MariaUUID(1), ServerID: 1, Version: binlogtest.MariaVersion},
 	}
 	if _, err := makePlan(f, s, follow.Start{}, 1<<32-1); !errors.Is(err, gone) {
@@ -312,7 +307,7 @@ func TestMariaPlan(t *testing.T) {
 			return mariaPosition(tc.before), true, nil
 		}
 		s := standing{
-			format: formats.MariaGTIDs, at: at, transactions: 105, executed: mariaState("0-1-100,1-1-5"),
+			at: at, transactions: 105, executed: mariaState("0-1-100,1-1-5"),
 			source: stream.Source{UUID: MariaUUID(1), ServerID: 1, Version: binlogtest.MariaVersion},
 		}
 		if tc.change != nil {

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
@@ -72,8 +71,6 @@ type standing struct {
 	imported gtid.Set   // by any source: see stream.Import
 	// fresh means that nothing was stored yet (stream.Status.Empty), so nothing can be missing.
 	fresh bool
-	// format is the data format of the cluster.
-	format uint16
 	// renumbered means that the stream numbers its files itself: see renumbering.
 	renumbered bool
 	// replaced is a position at which the source's file was found to be another one than the stored one.
@@ -113,7 +110,7 @@ func (s *standing) otherKind(f *facts) bool {
 func standingOf(st stream.Status) standing {
 	s := standing{
 		identity: st.Identity, source: st.Source, at: st.SourceEnd, executed: st.Executed,
-		fresh: st.Empty(), format: st.Node.Format, renumbered: st.Renumbered(),
+		fresh: st.Empty(), renumbered: st.Renumbered(),
 		transactions: st.Transactions, imported: st.Imports.GTIDs(), histories: st.Histories,
 		deleted: st.Deleted, inFile: st.InFile, ownFile: st.End.File,
 	}
@@ -290,8 +287,7 @@ func checkUsable(f *facts, s standing) error {
 // canFollow reports whether another server can take the place of the previous one. Both need GTIDs,
 // which say what the stream already has.
 func canFollow(f *facts, s standing) bool {
-	return !f.maria && f.atLeast5(7) && f.gtidMode == "ON" && s.source.Variables["gtid_mode"] == "ON" &&
-		s.format >= formats.Renumbering
+	return !f.maria && f.atLeast5(7) && f.gtidMode == "ON" && s.source.Variables["gtid_mode"] == "ON"
 }
 
 // identify describes a server for messages.

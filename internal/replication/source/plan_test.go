@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
@@ -129,13 +128,12 @@ var resumePlans = []struct {
 		KindBehind, "", 0, false},
 	{"lost history", func(f *facts, s *standing) { f.purged = mustSet(fakeUUID + ":1-61") }, KindLostHistory,
 		"", 0, false},
-	{"another server", func(f *facts, s *standing) { f.uuid = otherUUID }, KindOtherSource, "", 0, false},
 	{"another server that is still applying what kingbus has", func(f *facts, s *standing) {
-		f.uuid, s.format = otherUUID, formats.Renumbering
+		f.uuid = otherUUID
 		f.executed, f.owned = mustSet(fakeUUID+":1-59"), mustSet(fakeUUID+":60")
 	}, KindBehind, "", 0, false},
 	{"another server that has everything", func(f *facts, s *standing) {
-		f.uuid, s.format = otherUUID, formats.Renumbering
+		f.uuid = otherUUID
 	}, "", ":4", 4, true},
 	{"reset", func(f *facts, s *standing) { f.files = []logFile{{"binlog.000001", 1000}} }, KindReset, "", 0,
 		false},
@@ -227,13 +225,11 @@ func TestSameServerNewNames(t *testing.T) {
 		"GTIDs are off before the first file": {fakeUUID, "1-60", renamed, false, func(f *facts, s *standing) {
 			f.gtidMode, s.at = "OFF", binlog.Position{}
 		}, KindOtherSource, false},
-		"older nodes": {fakeUUID, "1-60", renamed, false, func(_ *facts, s *standing) { s.format = 2 }, KindReset,
-			false},
 	} {
 		f := sane()
 		f.uuid, f.purged, f.files = tc.uuid, mustSet(fakeUUID+":"+tc.purged), tc.files
 		s := standing{
-			format: formats.Renumbering, at: at, executed: mustSet(fakeUUID + ":1-60"),
+			at: at, executed: mustSet(fakeUUID + ":1-60"),
 			source: stream.Source{UUID: fakeUUID, Variables: map[string]string{"gtid_mode": "ON"}},
 		}
 		if tc.replaced {

@@ -45,9 +45,6 @@ type receiver struct {
 	// hasPrevious reports whether PREVIOUS_GTIDS follows the format description in every file. For
 	// MariaDB it is GTID_LIST or START_ENCRYPTION; a dump can only resume after that event.
 	hasPrevious bool
-	// unnamed means that the source is a MariaDB, and that the link began before
-	// formats.MariaGTIDs.
-	unnamed bool
 
 	numbers  *renumbering    // nil if the stream has the source's own files and positions
 	logged   *gtid.Set       // all transactions so far, if these are the files of a MariaDB: see correctList

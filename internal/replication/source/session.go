@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/binlog"
@@ -118,7 +117,7 @@ func (s *session) run(ctx context.Context) (err error) {
 	}
 	r := receiver{
 		link: link, plan: pl, types: resume.Types, newest: resume.Newest, checksum: checksum,
-		run: run{buffer: link.Buffer}, until: until, unnamed: f.maria && src.UUID == "",
+		run: run{buffer: link.Buffer}, until: until,
 	}
 	r.place(f, here, &resume)
 	if err := t.skipTo(pl); err != nil {
@@ -210,7 +209,7 @@ func (r *receiver) place(f *facts, here standing, resume *stream.Resume) {
 	if r.plan.newFiles { // the stream's place in the source's former files means nothing in the present ones
 		resume.Source, resume.Renumbered = binlog.Position{}, true
 	}
-	r.canRenumber = here.format >= formats.Histories && (!f.maria || here.knowsDomains())
+	r.canRenumber = !f.maria || here.knowsDomains()
 	if here.lastNamed != "" && here.lastNamed == resume.Source.File {
 		resume.Renumbered = true
 	}

@@ -75,7 +75,7 @@ func (st *Status) Refusal() *Problem {
 }
 
 // IOThread describes the link as MySQL describes the I/O thread of a replica. The names in JSON are
-// those in the reports of older versions, which may run on other nodes.
+// those in the reports of the previous release, which may run on other nodes.
 type IOThread struct {
 	// Running is Yes, No or Connecting.
 	Running string `json:"running"`

@@ -95,7 +95,7 @@ func (r *receiver) rotate(ctx context.Context, h *binlog.Header) error {
 	r.boundary = r.pos
 	r.tracker.NewFile()
 	r.publish()
-	return r.upgraded()
+	return nil
 }
 
 // begunSince reports whether the source has begun a file since the connection began. Such a file follows

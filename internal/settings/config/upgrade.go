@@ -48,7 +48,7 @@ func (c *Config) readUpgrade(environ []string) error {
 	for _, kv := range environ {
 		if name, text, _ := strings.Cut(kv, "="); name == formats.HoldEnv && text != "" {
 			format, err := strconv.ParseUint(strings.TrimSpace(text), 10, 16)
-			if err != nil || format < formats.Settings || format > formats.Newest {
+			if err != nil || format < 2 || format > formats.Newest {
 				return fmt.Errorf("%s=%.20q: give the data format that `kingbus version` printed before the upgrade, "+
 					"such as %d", name, text, formats.Newest-1)
 			}

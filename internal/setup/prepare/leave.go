@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
 	"kingbus/internal/replication/semisync"
@@ -271,8 +270,6 @@ func (l *leavePlan) planEnd() {
 	case !l.view.Archive || l.view.Left && l.view.ArchiveFinal:
 	case l.view.Left:
 		l.add(final)
-	case l.view.Format < formats.FinalArchive:
-		l.warn(notFinal, fmt.Sprintf("that needs data format %d", formats.FinalArchive))
 	case !l.view.Connected && !hasAll:
 		l.warn(notFinal, "kingbus does not follow "+src.Name+", and may lack its last transactions")
 	default:

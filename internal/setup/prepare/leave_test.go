@@ -46,7 +46,7 @@ func TestLeavePartial(t *testing.T) {
 // TestLeaveEnd: the archive ends on purpose only if kingbus can have all transactions of the source.
 func TestLeaveEnd(t *testing.T) {
 	all, _ := gtid.ParseSet("3e11fa47-71ca-11e1-9e33-c80aa9429562:1-9")
-	const now, stop, final = formats.FinalArchive, "stop following db1", "wait until the archive"
+	const now, stop, final = formats.Newest, "stop following db1", "wait until the archive"
 	for name, tc := range map[string]struct {
 		view  View
 		steps []string
@@ -56,7 +56,6 @@ func TestLeaveEnd(t *testing.T) {
 		"stopped":     {View{Archive: true, Format: now, Stopped: true, Executed: all}, []string{stop, final}, false},
 		"cut short":   {View{Archive: true, Format: now, Stopped: true}, nil, true},
 		"no link":     {View{Archive: true, Format: now}, []string{stop}, true},
-		"held":        {View{Archive: true, Format: now - 1, Connected: true}, []string{stop}, true},
 		"no archive":  {View{Format: now, Connected: true}, []string{stop}, false},
 		"interrupted": {View{Archive: true, Format: now, Stopped: true, Left: true}, []string{final}, false},
 		"done":        {View{Archive: true, Format: now, Stopped: true, Left: true, ArchiveFinal: true}, nil, false},

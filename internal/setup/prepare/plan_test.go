@@ -240,7 +240,7 @@ func TestMariaStart(t *testing.T) {
 	} {
 		p := pair()
 		s := p.servers[1]
-		s.Version, s.Channel, p.view.Format = "11.8.9-MariaDB", nil, formats.LeaderStarts
+		s.Version, s.Channel, p.view.Format = "11.8.9-MariaDB", nil, formats.Newest
 		p.Left = []Left{{health.Finding{Server: s.Name}, true}}
 		tc.change(p, s)
 		p.planMariaStart(s)

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
@@ -76,10 +75,9 @@ func (p *Plan) planMariaStart(s *server) {
 		p.followsOnly(s) || p.followsOnly(p.source()) {
 		return
 	}
-	upgraded := p.view.Format >= formats.LeaderStarts
-	advice := health.StartAdvice(s.State, upgraded)
+	advice := health.StartAdvice(s.State)
 	restarts := slices.ContainsFunc(p.Left, func(l Left) bool { return l.Server == s.Name && l.Restart })
-	if !restarts || !upgraded || len(s.Others) > 0 || s.Variables["init_slave"] != "" {
+	if !restarts || len(s.Others) > 0 || s.Variables["init_slave"] != "" {
 		p.owe("%s: %s", s.Name, advice.Line())
 		return
 	}

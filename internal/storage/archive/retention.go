@@ -3,8 +3,6 @@ package archive
 import (
 	"slices"
 	"time"
-
-	"kingbus/internal/base/formats"
 )
 
 // Retention limits what an archive keeps. Zero values set no limit.
@@ -21,14 +19,6 @@ type Retention struct {
 type LongTerm struct {
 	Months int `json:"months,omitempty"`
 	Years  int `json:"years,omitempty"`
-}
-
-// In returns the part of the retention that a cluster of a data format can store.
-func (r Retention) In(format uint16) Retention {
-	if format < formats.LongTerm {
-		r.LongTerm = LongTerm{}
-	}
-	return r
 }
 
 // Longer returns the retention that keeps all that r or other keeps, limit by limit.

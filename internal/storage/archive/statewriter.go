@@ -84,7 +84,7 @@ func (w *StateWriter) Forget() { w.copied = "" }
 // refuse the archive. The copy keeps its name, so a tool that copies the archive does not miss it.
 func (w *StateWriter) keepHistories(ctx context.Context, s *State) error {
 	list, err := s.Histories()
-	if err != nil || s.Format < formats.ArchiveMinimum || len(list) == 0 && s.Imported.IsEmpty() {
+	if err != nil || len(list) == 0 && s.Imported.IsEmpty() {
 		return err
 	}
 	s.Copy = fmt.Sprintf("%s%020d.json", historyPrefix(s.Generation, list.Current()), s.Imported.Count())

@@ -36,7 +36,7 @@ type storedState struct {
 	Settings *storedSettings `json:"settings,omitempty"`
 	// Begun is written only if files were begun and none of them is left: see linkCommand.Restart.
 	Begun uint32 `json:"begun,omitempty"`
-	// Listed and Deleted are written from formats.MariaGTIDs on.
+	// Listed and Deleted are written from format 5 on.
 	Listed  uint32         `json:"listed,omitempty"`
 	Deleted DeletedDomains `json:"deleted,omitempty"`
 	// Older is written from formats.Histories on.

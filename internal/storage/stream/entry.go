@@ -39,12 +39,12 @@ const (
 	kindLink
 	kindIdentity
 	kindPurge
-	kindSettings // from formats.Settings on
+	kindSettings // from format 2 on
 )
 
 const (
 	entryVersion = 1
-	// summaryVersion is the version of events entries with a summary, used from formats.Summaries
+	// summaryVersion is the version of events entries with a summary, used from format 3
 	// on.
 	summaryVersion    = 2
 	eventsHeaderSize  = 32
@@ -128,10 +128,10 @@ type rotateCommand struct {
 	Pos        uint64 `json:"pos"`
 	Name       string `json:"name"`
 	SourceName string `json:"source_name"`
-	// Source is the UUID of the server that wrote the file. Used from formats.Summaries on.
+	// Source is the UUID of the server that wrote the file. Used from format 3 on.
 	Source string `json:"source,omitempty"`
 	// Time is when the current file ended, by kingbus's clock, in Unix seconds. Used from
-	// formats.Clock on.
+	// format 4 on.
 	Time int64 `json:"time,omitempty"`
 }
 
@@ -140,7 +140,7 @@ type linkCommand struct {
 	Source Source `json:"source"`
 	// Restart allows another source to replace the present one if no event is stored yet. Each node
 	// decides that when it applies the command, because the previous link's proposals may be
-	// applied first. Used from formats.Restart on.
+	// applied first. Used from format 2 on.
 	Restart bool `json:"restart,omitempty"`
 	// History begins a new history with the source. Used from formats.Histories on.
 	History *history.History `json:"history,omitempty"`
@@ -156,7 +156,7 @@ type purgeCommand struct {
 	Before string `json:"before"`
 	// Settings is the revision of the settings for which the purge was planned. If the settings have
 	// another one, the command is refused: a new slot may need the files. nil: any revision will do.
-	// Used from formats.Clock on.
+	// Used from format 4 on.
 	Settings *uint64 `json:"settings,omitempty"`
 }
 

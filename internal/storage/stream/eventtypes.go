@@ -6,19 +6,10 @@ import "kingbus/internal/mysql/binlog"
 // no other types, so a release never finds an unknown event in the log. docs/format/entry.md has
 // the same table.
 //
+// The tracker accepts unknown events of MariaDB within a transaction.
+//
 // To add a type, raise formats.Newest and add a line here for the new format.
 var eventTypes = []binlog.Types{
-	1: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},
-	2: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},
-	3: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},
-	4: {MySQL: binlog.TypeGTIDTagged, MariaDB: binlog.TypeMariaDeleteRowsCompressed},
-	// The tracker accepts unknown events of MariaDB within a transaction.
-	5:  {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
-	6:  {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
-	7:  {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
-	8:  {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
-	9:  {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
-	10: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	11: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	12: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 }

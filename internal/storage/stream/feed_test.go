@@ -10,6 +10,8 @@ type Feed struct {
 	link *Link
 	walk Walk
 	sum  Summary
+	// old, if set, replaces Link.Append, to write as a release before 0.9.0 did.
+	old func(ctx context.Context, l *Link, run []byte, sum *Summary) error
 }
 
 // NewFeed returns a feed that continues where the link does.
@@ -41,5 +43,21 @@ func (f *Feed) Append(ctx context.Context, run []byte) error {
 			return fmt.Errorf("feed a link: %w", err)
 		}
 	}
+	if f.old != nil {
+		return f.old(ctx, f.link, run, &f.sum)
+	}
 	return f.link.Append(ctx, run, &f.sum)
+}
+
+// appendWithoutMaria writes a summary of data format 4.
+func appendWithoutMaria(ctx context.Context, l *Link, run []byte, sum *Summary) error {
+	return l.Append(ctx, run, new(sum.withoutMaria()))
+}
+
+// appendWithoutSummary writes an entry of data format 2.
+func appendWithoutSummary(ctx context.Context, l *Link, run []byte, _ *Summary) error {
+	end := l.pos + uint64(len(run)-RunHeader)
+	eventsHeader{version: entryVersion, file: l.file, epoch: l.epoch, pos: l.pos, sourceEnd: end}.put(run)
+	l.pos, l.sourcePos = end, end
+	return l.s.node.Propose(ctx, run)
 }

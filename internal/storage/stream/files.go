@@ -84,7 +84,7 @@ func (f Files) After(at binlog.Position) uint64 {
 //
 // The leader that ended a file may have had a wrong clock. So an end counts only if it is not in the
 // future, and not before the end of an older file. Any other file ended, at the latest, when the
-// next one did. Files from before formats.Clock have no such time. For them, the newest timestamp
+// next one did. Files from before format 4 have no such time. For them, the newest timestamp
 // counts, as it did then.
 func (s *state) list(now time.Time) Files {
 	if len(s.files) == 0 {

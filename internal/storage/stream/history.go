@@ -9,7 +9,6 @@ import (
 	"sort"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/meta"
@@ -33,9 +32,6 @@ const requestHistory = "history"
 // BeginHistory ends the present history at h.End, and continues with another source. It works on any
 // node, and returns when this node has applied the change. It sets h.Began.
 func (s *Stream) BeginHistory(ctx context.Context, src Source, h history.History) error {
-	if format := s.node.Status().Format; format < formats.Histories {
-		return meta.TooEarly("a new history", formats.Histories, format)
-	}
 	h.Began = s.clock().UTC().Truncate(time.Millisecond)
 	err := s.cfg.Requests.Change(ctx, requestHistory, linkCommand{Source: src, History: &h}, &made{})
 	if errors.Is(err, ErrHistoryOutdated) && s.CatchUp(ctx) == nil && s.Histories().Get(h.Number).ID() == h.ID() {

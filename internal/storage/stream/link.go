@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -35,7 +34,7 @@ type Resume struct {
 	End      binlog.Position
 	Executed gtid.Set
 	// Position is the last GTID of each domain, if the source is a MariaDB. It is not known before the first
-	// GTID_LIST event from formats.MariaGTIDs on: then Listed is false.
+	// GTID_LIST event from format 5 on: then Listed is false.
 	Position gtid.Position
 	Listed   bool
 	// Renumbered reports whether the file names and positions of the stream are its own: see
@@ -67,7 +66,6 @@ type Link struct {
 	file       uint32 // number of the current file, or of the newest file ever begun
 	pos        uint64
 	sourcePos  uint64
-	version    uint8     // version of its events entries, fixed for the life of the link
 	maria      bool      // whether the summaries name MariaDB's GTIDs
 	writer     string    // UUID of the source, stored with each file that the link begins
 	checked    time.Time // when the disk's free space was last checked
@@ -89,11 +87,8 @@ func (s *Stream) StartLink(ctx context.Context, src Source) (*Link, error) {
 	format := s.node.Status().Format
 	// The difference was measured with this node's clock, which may be wrong.
 	src.ClockAhead += int64(s.cfg.Now().Sub(s.clock()).Round(time.Second) / time.Second)
-	if format < formats.Settings {
-		src.ClockAhead = 0 // older nodes do not know this field
-	}
 	s.mu.RLock()
-	restart := format >= formats.Restart && s.state.empty()
+	restart := s.state.empty()
 	executed := s.state.executed
 	other := !s.state.empty() && !executed.IsEmpty() && executed.IsMaria() != binlog.IsMariaDB(src.Version)
 	s.mu.RUnlock()
@@ -114,12 +109,9 @@ func (s *Stream) StartLink(ctx context.Context, src Source) (*Link, error) {
 		epoch:     epoch,
 		file:      s.state.begun,
 		lost:      make(chan struct{}),
+		writer:    src.UUID,
 		pos:       s.state.end,
 		sourcePos: s.state.sourceEnd,
-	}
-	l.version = entryVersion
-	if format >= formats.Summaries {
-		l.version, l.writer = summaryVersion, src.UUID
 	}
 	l.resume.Executed = s.state.executed.Clone()
 	l.resume.Types, l.resume.Newest = s.cfg.typesOf(format), s.cfg.typesOf(0)
@@ -210,9 +202,7 @@ func (l *Link) Rotate(ctx context.Context, name, sourceName string) error {
 	}
 	c := rotateCommand{
 		Epoch: l.epoch, File: l.file, Pos: l.pos, Name: name, SourceName: sourceName, Source: l.writer,
-	}
-	if l.s.node.Status().Format >= formats.Clock {
-		c.Time = l.s.clock().Unix()
+		Time: l.s.clock().Unix(),
 	}
 	_, err := l.s.command(ctx, kindRotate, c)
 	switch {
@@ -236,9 +226,8 @@ func (l *Link) Buffer() []byte { return l.s.spare.get() }
 // lies wholly inside one transaction. An event larger than binlog.MaxWhole may be cut, after at
 // least that many bytes. The stream owns run after the call; the caller keeps sum.
 //
-// The entry names MariaDB's GTIDs from the first GTID_LIST event on that comes when every node of the
-// cluster knows them (formats.MariaGTIDs). Before that, it is not known which transactions are
-// missing.
+// The entry names MariaDB's GTIDs from the stream's first GTID_LIST event on. Before that, as in the rest of
+// a file that was begun before format 5, it is not known which transactions are missing.
 //
 // Append returns when the leader's log has taken the run, which does not mean that it is committed.
 // It blocks while too many bytes are in flight.
@@ -257,17 +246,13 @@ func (l *Link) Append(ctx context.Context, run []byte, sum *Summary) error {
 	if sum.SourceEnd != 0 {
 		source = sum.SourceEnd
 	}
-	eventsHeader{version: l.version, file: l.file, epoch: l.epoch, pos: l.pos, sourceEnd: source}.put(run)
-	if l.version == summaryVersion {
-		if !l.maria && sum.Listed {
-			l.maria = l.s.node.Status().Format >= formats.MariaGTIDs
-		}
-		if l.maria {
-			run = sum.encode(run)
-		} else {
-			old := sum.withoutMaria()
-			run = old.encode(run)
-		}
+	eventsHeader{version: summaryVersion, file: l.file, epoch: l.epoch, pos: l.pos, sourceEnd: source}.put(run)
+	l.maria = l.maria || sum.Listed
+	if l.maria {
+		run = sum.encode(run)
+	} else {
+		unlisted := sum.withoutMaria()
+		run = unlisted.encode(run)
 	}
 	err := l.s.node.ProposeHere(ctx, run)
 	switch {

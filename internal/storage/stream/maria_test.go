@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/binlogtest"
@@ -27,21 +26,19 @@ type mariaRig struct {
 	used map[gtid.SID]int64
 }
 
-func newMariaRig(t *testing.T, format uint16) *mariaRig {
+func newMariaRig(t *testing.T) *mariaRig {
 	r := &mariaRig{rig: newRig(t, memfs.New(3)), used: map[gtid.SID]int64{}}
 	r.m.Writer = binlogtest.Writer{ServerID: 1, Time: 1700000000, Checksum: binlog.ChecksumCRC32}
-	r.cfg.FS = memfs.New(4) // the first folder has the newest format
-	r.reopen(format)
+	r.relink()
 	return r
 }
 
-// reopen restarts the node and the link. The cluster has the given format, or the newest one if it is 0.
-func (r *mariaRig) reopen(format uint16) {
+// reopen restarts the node and the link.
+func (r *mariaRig) reopen() {
 	r.t.Helper()
 	if err := r.s.Close(); err != nil {
 		r.t.Fatal(err)
 	}
-	r.cfg.Cluster.Peering.MinFormat, r.cfg.Cluster.Peering.MaxFormat = 1, format
 	r.open()
 	r.relink()
 }
@@ -154,7 +151,7 @@ func TestSeekMariaModel(t *testing.T) {
 	for seed := range seeds(t, 8) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 7))
-			r := newMariaRig(t, 0)
+			r := newMariaRig(t)
 			r.rotate()
 			oldest := 1
 			for range 120 {
@@ -170,7 +167,7 @@ func TestSeekMariaModel(t *testing.T) {
 					r.relink()
 				case 5:
 					r.wait()
-					r.reopen(0)
+					r.reopen()
 				case 6:
 					r.wait()
 					if err := r.s.Close(); err != nil {
@@ -220,7 +217,7 @@ func (r *mariaRig) loseIndex(rng *rand.Rand) {
 // TestSeekMariaBack: if the sequence of a server goes back, a replica at the end gets nothing again, and no
 // replica misses anything.
 func TestSeekMariaBack(t *testing.T) {
-	r := newMariaRig(t, 0)
+	r := newMariaRig(t)
 	r.rotate()
 	for _, n := range []int64{10, 100, 50, 51, 7, 200, 60} {
 		r.commit(0, 1, n, 100)
@@ -243,7 +240,8 @@ func TestSeekMariaBack(t *testing.T) {
 func TestMariaUpgrade(t *testing.T) { bubble.Test(t, testMariaUpgrade) }
 
 func testMariaUpgrade(t *testing.T) {
-	r := newMariaRig(t, formats.MariaGTIDs-1)
+	r := newMariaRig(t)
+	r.feed.old = appendWithoutMaria
 	r.rotate()
 	for n := range int64(5) {
 		r.commit(0, 1, n+1, 100)
@@ -255,8 +253,7 @@ func testMariaUpgrade(t *testing.T) {
 	if _, _, err := r.sent(gtid.Position{}); !errors.Is(err, ErrNoMariaGTIDs) {
 		t.Errorf("before the upgrade: %v", err)
 	}
-	r.reopen(0)
-	await(t, r.s, "the new format", func(st Status) bool { return st.Node.Format >= formats.MariaGTIDs })
+	r.reopen()
 	r.commit(0, 1, 6, 100)
 	r.wait()
 	if _, _, err := r.sent(r.position(6)); !errors.Is(err, ErrNoMariaGTIDs) || !r.s.Executed().IsEmpty() {
@@ -276,7 +273,7 @@ func testMariaUpgrade(t *testing.T) {
 				t.Errorf("a replica with %d transactions gets %v, %v", n, got, err)
 			}
 		}
-		r.reopen(0)
+		r.reopen()
 	}
 	if err := r.s.Purge(t.Context(), r.name); err != nil {
 		t.Fatal(err)
@@ -288,7 +285,7 @@ func testMariaUpgrade(t *testing.T) {
 
 // TestOtherGTIDs: a stream keeps its kind of GTIDs.
 func TestOtherGTIDs(t *testing.T) {
-	r := newMariaRig(t, 0)
+	r := newMariaRig(t)
 	r.rotate()
 	r.wait()
 	other := Source{UUID: testUUID.String(), Version: "9.7.4"}
@@ -314,7 +311,7 @@ func TestOtherGTIDs(t *testing.T) {
 
 // TestFindMaria finds places by GTID, by binlog state and by position.
 func TestFindMaria(t *testing.T) {
-	r := newMariaRig(t, 0)
+	r := newMariaRig(t)
 	r.rotate()
 	ends := []uint64{uint64(len(r.want[r.name])) + binlog.MagicSize}
 	for _, g := range [][2]int64{{1, 1}, {2, 2}, {1, 5}, {1, 6}} {
@@ -403,7 +400,7 @@ func TestWalkerMaria(t *testing.T) {
 // TestDeletedDomains: a node remembers deleted domains over a restart, until the source uses them
 // again.
 func TestDeletedDomains(t *testing.T) {
-	r := newMariaRig(t, 0)
+	r := newMariaRig(t)
 	r.rotate()
 	for _, domain := range []uint32{5, 6, 0} {
 		r.commit(domain, 1, 1, 100)
@@ -422,7 +419,7 @@ func TestDeletedDomains(t *testing.T) {
 		}
 	}
 	check("0-1-1,5-1-1,6-1-1")
-	r.reopen(0)
+	r.reopen()
 	check("0-1-1,5-1-1,6-1-1")
 	r.commit(5, 1, 2, 100)
 	check("0-1-1,6-1-1")
@@ -430,7 +427,7 @@ func TestDeletedDomains(t *testing.T) {
 
 // TestReachedAfterDeletion: the numbers that a domain had before its deletion are not reached again.
 func TestReachedAfterDeletion(t *testing.T) {
-	r := newMariaRig(t, 0)
+	r := newMariaRig(t)
 	r.rotate()
 	r.commit(5, 1, 9, 100)
 	r.m.State = gtid.Set{}
@@ -452,7 +449,7 @@ func TestMariaSlowStatements(t *testing.T) {
 	need.RaceInSoak(t)
 	const began, count = 1700000000, 12
 	for slow := 4; slow < count-2; slow++ {
-		r := newMariaRig(t, 0)
+		r := newMariaRig(t)
 		r.rotate()
 		var want uint64
 		for i := range count {

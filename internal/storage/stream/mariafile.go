@@ -83,7 +83,7 @@ func (s *Stream) chooseFile(n int, have gtid.Position) (mariaFile, error) {
 		added = append(added, f.added)
 	}
 	choice := NewMariaChoice(have, st.purged, added)
-	// Files from before formats.MariaGTIDs have negative indexes. Their GTIDs count as purged.
+	// Files from before format 5 have negative indexes. Their GTIDs count as purged.
 	oldest := -int(first - st.files[0].number)
 	s.mu.RUnlock()
 	for i := choice.Newest; i >= oldest; i-- {

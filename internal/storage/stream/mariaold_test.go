@@ -6,17 +6,17 @@ import (
 	"slices"
 	"testing"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/bubble"
 )
 
-// upgraded returns a stream whose first file is from before formats.MariaGTIDs, and which knows the
+// upgraded returns a stream whose first file is from before format 5, and which knows the
 // GTIDs of the second one. ends has the places before and after the transactions of the first file.
 func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
-	r = newMariaRig(t, formats.MariaGTIDs-1)
+	r = newMariaRig(t)
+	r.feed.old = appendWithoutMaria
 	r.rotate()
 	at := func() binlog.Position {
 		return binlog.Position{File: r.name, Pos: uint64(len(r.want[r.name])) + binlog.MagicSize}
@@ -27,8 +27,7 @@ func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
 		ends = append(ends, at())
 	}
 	r.wait()
-	r.reopen(0)
-	await(t, r.s, "the new format", func(st Status) bool { return st.Node.Format >= formats.MariaGTIDs })
+	r.reopen()
 	r.relink()
 	r.rotate()
 	r.commit(0, 1, 4, 100)
@@ -37,7 +36,7 @@ func upgraded(t *testing.T) (r *mariaRig, ends []binlog.Position) {
 	return r, ends
 }
 
-// TestFindBeforeUpgrade: a place in a file from before formats.MariaGTIDs has the right position,
+// TestFindBeforeUpgrade: a place in a file from before format 5 has the right position,
 // or none. A replica with a later one would miss transactions. If a domain were missing, it would
 // get them twice.
 func TestFindBeforeUpgrade(t *testing.T) { bubble.Test(t, testFindBeforeUpgrade) }
@@ -81,7 +80,7 @@ func testSeekMariaOldFile(t *testing.T) {
 }
 
 // TestSeekMariaLostIndex: without an index, a replica gets nothing again from a file from before
-// formats.MariaGTIDs.
+// format 5.
 func TestSeekMariaLostIndex(t *testing.T) { bubble.Test(t, testSeekMariaLostIndex) }
 
 func testSeekMariaLostIndex(t *testing.T) {

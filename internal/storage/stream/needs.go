@@ -57,10 +57,9 @@ type needs struct {
 	// Departed is the number of the oldest file that a client may request again after it has
 	// disconnected, or 0.
 	Departed uint32 `json:"departed,omitempty"`
-	// Process is a random number of the reporting process. It is 0 in reports of older releases,
-	// which do not report Departed.
+	// Process is a random number of the reporting process.
 	Process uint64 `json:"process,string,omitempty"`
-	// Clock is the node's clock, in Unix milliseconds. 0: an older release does not report it.
+	// Clock is the node's clock, in Unix milliseconds.
 	Clock int64 `json:"clock,omitempty"`
 	// LowSpace reports that the disk has little more free space than its reserve.
 	LowSpace bool `json:"low_space,omitempty"`
@@ -110,7 +109,7 @@ func (s *Stream) ownNeedsLocked() needs {
 // know which clients the previous one had. So their needs count on here.
 func (s *Stream) notePeerNeedsLocked(node string, n needs) {
 	now := time.Now()
-	if last, ok := s.peerNeeds[node]; ok && (last.Process != n.Process || n.Process == 0) {
+	if last, ok := s.peerNeeds[node]; ok && last.Process != n.Process {
 		s.departed = s.departed.with(last.oldest(), last.at)
 	}
 	s.peerNeeds[node] = peerNeeds{n, now}

@@ -1,11 +1,7 @@
 package stream
 
 import (
-	"encoding/json"
 	"errors"
-	"os"
-	"path/filepath"
-	"reflect"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -280,36 +276,11 @@ func TestDepartures(t *testing.T) {
 	}
 }
 
-// TestReportsOfEarlierReleases: this version reads the part of the stream in the reports of earlier
-// releases, and writes it with the same names and types.
-func TestReportsOfEarlierReleases(t *testing.T) {
-	for _, release := range []string{"00c2ead", "8913496", "7d8d7cd1"} {
-		b, err := os.ReadFile(filepath.Join("testdata", "reports", release+".json"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		var report peerReport
-		var want, got map[string]any
-		if err := errors.Join(json.Unmarshal(b, &report), json.Unmarshal(b, &want)); err != nil {
-			t.Fatal(err)
-		}
-		if err := json.Unmarshal(value(report), &got); err != nil {
-			t.Fatal(err)
-		}
-		for name := range want {
-			if !reflect.DeepEqual(got[name], want[name]) {
-				t.Errorf("%s, %s: got %v, want %v", release, name, got[name], want[name])
-			}
-		}
-	}
-}
-
-// TestNeedsOfOlderRelease: an older release reports only connected clients, and never which process
-// reports. So whatever it reported counts on.
-func TestNeedsOfOlderRelease(t *testing.T) {
+// TestNeedsOfNewProcess: what a process reported counts on after its node has restarted.
+func TestNeedsOfNewProcess(t *testing.T) {
 	s := New(Config{})
-	s.receivePeerReport("n2", []byte(`{"needs":5}`))
-	s.receivePeerReport("n2", []byte(`{"needs":0}`))
+	s.receivePeerReport("n2", []byte(`{"needs":5,"process":"1"}`))
+	s.receivePeerReport("n2", []byte(`{"needs":0,"process":"2"}`))
 	if c, d := s.connectedLocked(), s.departedLocked(); c != 0 || d != 5 {
 		t.Errorf("connected %d, departed %d", c, d)
 	}

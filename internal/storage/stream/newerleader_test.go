@@ -21,13 +21,8 @@ import (
 // node finds out by itself what an event does.
 func TestEventOfNewerLeader(t *testing.T) {
 	r := newRig(t, memfs.New(1))
-	if err := r.s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	r.fs = memfs.New(1)
-	r.cfg.FS, r.cfg.Cluster.Peering.MinFormat, r.cfg.Cluster.Peering.MaxFormat = r.fs, 1, 2
-	r.open()
 	r.start()
+	r.feed.old = appendWithoutSummary
 	r.rotate()
 	r.transactions(3, 100)
 	r.wait()
@@ -39,7 +34,7 @@ func TestEventOfNewerLeader(t *testing.T) {
 	binary.LittleEndian.PutUint32(ev[9:], uint32(len(ev)+4))
 	binary.LittleEndian.PutUint32(ev[13:], uint32(end.Pos)+uint32(len(ev)+4))
 	ev = binary.LittleEndian.AppendUint32(ev, crc32.ChecksumIEEE(ev))
-	if err := r.link.Append(t.Context(), append(make([]byte, RunHeader), ev...), &Summary{}); err != nil {
+	if err := appendWithoutSummary(t.Context(), r.link, append(make([]byte, RunHeader), ev...), nil); err != nil {
 		t.Fatal(err)
 	}
 	select {

@@ -60,38 +60,32 @@ func TestPlanPurge(t *testing.T) {
 }
 
 // TestRemoveAfterNewSlot: the settings have changed since a purge was planned. If a new slot needs a
-// file of the plan, nothing is removed. Other changes do not matter. A cluster of an older format
-// cannot check this.
+// file of the plan, nothing is removed. Other changes do not matter.
 func TestRemoveAfterNewSlot(t *testing.T) {
-	for _, format := range []uint16{0, 3} { // 0 is the newest one
-		r, _ := clockRig(t, format, false)
-		for _, tc := range []struct {
-			to, key, value string
-			refused        bool
-			left, old      string // the oldest file after the purge, with the newest format and with an older one
-		}{
-			{"binlog.000002", "variables", `1`, false, "binlog.000002", "binlog.000002"},
-			{"binlog.000004", "slots/s", `"binlog.000003"`, true, "binlog.000002", "binlog.000004"},
-			{"binlog.000004", "slots/s", `"binlog.000004"`, false, "binlog.000003", "binlog.000004"},
-		} {
-			plan, err := r.s.PlanPurge(tc.to, When{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			change := map[string]json.RawMessage{tc.key: []byte(tc.value)}
-			if err := r.s.ChangeSettings(t.Context(), r.s.Settings().Revision, change); err != nil {
-				t.Fatal(err)
-			}
-			if format != 0 {
-				tc.refused, tc.left = false, tc.old
-			}
-			err = r.s.Remove(t.Context(), plan)
-			if errors.Is(err, meta.ErrChanged) != tc.refused || err != nil && !tc.refused {
-				t.Errorf("format %d, %s = %s: %v", format, tc.key, tc.value, err)
-			}
-			if got := r.s.Status().Files[0].Name; got != tc.left {
-				t.Errorf("format %d, %s = %s: the oldest file is %s, want %s", format, tc.key, tc.value, got, tc.left)
-			}
+	r, _ := clockRig(t, false)
+	for _, tc := range []struct {
+		to, key, value string
+		refused        bool
+		left           string // the oldest file after the purge
+	}{
+		{"binlog.000002", "variables", `1`, false, "binlog.000002"},
+		{"binlog.000004", "slots/s", `"binlog.000003"`, true, "binlog.000002"},
+		{"binlog.000004", "slots/s", `"binlog.000004"`, false, "binlog.000003"},
+	} {
+		plan, err := r.s.PlanPurge(tc.to, When{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		change := map[string]json.RawMessage{tc.key: []byte(tc.value)}
+		if err := r.s.ChangeSettings(t.Context(), r.s.Settings().Revision, change); err != nil {
+			t.Fatal(err)
+		}
+		err = r.s.Remove(t.Context(), plan)
+		if errors.Is(err, meta.ErrChanged) != tc.refused || err != nil && !tc.refused {
+			t.Errorf("%s = %s: %v", tc.key, tc.value, err)
+		}
+		if got := r.s.Status().Files[0].Name; got != tc.left {
+			t.Errorf("%s = %s: the oldest file is %s, want %s", tc.key, tc.value, got, tc.left)
 		}
 	}
 }

@@ -153,9 +153,6 @@ type made struct {
 // the end of the previous one.
 func (s *Stream) answerRequests() {
 	meta.Handle(s.cfg.Requests, requestSettings, func(ctx context.Context, c meta.Change) (done made, err error) {
-		if s.node.Status().Format < formats.Settings {
-			return done, meta.ErrOldFormat
-		}
 		done.Index, err = s.command(ctx, kindSettings, c)
 		return done, err
 	})
@@ -164,9 +161,6 @@ func (s *Stream) answerRequests() {
 		return done, err
 	})
 	meta.Handle(s.cfg.Requests, requestPurge, func(ctx context.Context, c purgeCommand) (done made, err error) {
-		if s.node.Status().Format < formats.Clock {
-			c.Settings = nil // older nodes do not know this field
-		}
 		done.Index, err = s.command(ctx, kindPurge, c)
 		return done, err
 	})

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/test/kit/bubble"
@@ -87,32 +86,20 @@ func TestChangeSettings(t *testing.T) { bubble.Test(t, testChangeSettings) }
 func testChangeSettings(t *testing.T) {
 	var hosts addressBook
 	dirs := map[string]string{}
-	open := func(name string, format uint16) *Stream {
+	open := func(name string) *Stream {
 		if dirs[name] == "" {
 			dirs[name] = t.TempDir()
 		}
 		cfg := goldenConfig(dirs[name])
 		cfg.Cluster.Peering = hosts.peering(t, name)
 		cfg.Cluster.Peering.Join = name != "n1"
-		cfg.Cluster.Peering.MinFormat, cfg.Cluster.Peering.MaxFormat = 1, format
 		return openGolden(t, cfg)
 	}
-	one := open("n1", 1)
+	one := open("n1")
 	if _, err := one.Lead(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	err := one.ChangeSettings(t.Context(), 0, map[string]json.RawMessage{"slots/k": value(1)})
-	if !errors.Is(err, meta.ErrOldFormat) {
-		t.Fatalf("in a cluster of format 1: %v", err)
-	}
-	if err := one.Close(); err != nil {
-		t.Fatal(err)
-	}
-	one = open("n1", formats.Newest)
-	nodes := []*Stream{one, open("n2", formats.Newest), open("n3", formats.Newest)}
-	if _, err := one.Lead(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	nodes := []*Stream{one, open("n2"), open("n3")}
 	for i, s := range nodes[1:] {
 		name := fmt.Sprint("n", i+2)
 		if err := one.Cluster().Add(t.Context(), name, hosts.address(name)); err != nil {
@@ -125,7 +112,6 @@ func testChangeSettings(t *testing.T) {
 			return wait.That(s.Status().Node.Voter, "it does not know of its promotion")
 		})
 	}
-	await(t, one, "the format is raised", func(st Status) bool { return st.Node.Format == formats.Newest })
 
 	const times = 15
 	var group sync.WaitGroup
@@ -150,7 +136,7 @@ func testChangeSettings(t *testing.T) {
 		wait.For(t, "the settings", func() error { return same(s) })
 	}
 
-	four := open("n4", formats.Newest)
+	four := open("n4")
 	if err := one.Cluster().Add(t.Context(), "n4", hosts.address("n4")); err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +144,7 @@ func testChangeSettings(t *testing.T) {
 	if err := four.Close(); err != nil {
 		t.Fatal(err)
 	}
-	four = open("n4", formats.Newest)
+	four = open("n4")
 	wait.For(t, "the settings", func() error { return same(four) })
 
 	changeWithoutMajority(t, four, nodes, same)

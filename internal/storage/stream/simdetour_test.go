@@ -4,7 +4,6 @@ import (
 	"context"
 	"math/rand/v2"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 )
 
@@ -12,10 +11,10 @@ import (
 func (a *simEnv) server() Source { return Source{UUID: testUUID.String(), Purged: a.purged} }
 
 // detour follows another source for a moment. It stores nothing of that source, except perhaps the
-// name of a file. It reports whether it did so. Older formats cannot forget such a source again.
+// name of a file. It reports whether it did so.
 func (m *sim) detour(ctx context.Context, rng *rand.Rand, s *Stream) bool {
 	st := s.Status()
-	if m.env.detours == 0 || !st.Empty() || st.Node.Format < formats.Restart || rng.IntN(3) == 0 {
+	if m.env.detours == 0 || !st.Empty() || rng.IntN(3) == 0 {
 		return false
 	}
 	m.env.detours--

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 )
 
@@ -21,7 +20,7 @@ const (
 // server chooses the server that the next link follows.
 func (m *sim) server(rng *rand.Rand, s *Stream) (src Source, second bool) {
 	st := s.Status()
-	if m.seed%3 > 0 || st.Empty() || st.Node.Format < formats.Renumbering || rng.IntN(2) == 0 {
+	if m.seed%3 > 0 || st.Empty() || rng.IntN(2) == 0 {
 		return m.env.server(), false
 	}
 	src = m.env.server()

@@ -14,7 +14,7 @@ import (
 // The simulation archives the binlog. The package upload imports stream, so only a test outside of
 // stream can import both.
 func init() {
-	stream.SimUpload.Unarchived, stream.SimUpload.Guard = new(upload.Hold).Unarchived, upload.Guard
+	stream.SimUpload.Unarchived, stream.SimUpload.Guard = upload.Hold, upload.Guard
 	stream.SimUpload.Run = func(ctx context.Context, on *stream.Stream, node string, c archive.Config,
 		log *slog.Logger) {
 		c.Written = func() bool { return upload.Written(on.Settings(), c.Store.String()) }

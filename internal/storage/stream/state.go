@@ -52,7 +52,7 @@ type state struct {
 	older     gtid.Set
 	// listed is the number of the first file whose GTID_LIST event is known. From there on, MariaDB's GTIDs
 	// are known. 0: there is none. The source is not a MariaDB, or all files are from before
-	// formats.MariaGTIDs.
+	// format 5.
 	listed       uint32
 	deleted      DeletedDomains
 	transactions uint64
@@ -81,7 +81,7 @@ type file struct {
 	created    uint32   // timestamp of its first event
 	written    uint32   // newest timestamp in it
 	// ended is when it ended, by kingbus's clock, in Unix seconds. 0 is the current file, or one
-	// that ended before formats.Clock or with a wrong clock.
+	// that ended before format 4 or with a wrong clock.
 	ended int64
 }
 
@@ -140,7 +140,7 @@ func (s *state) coordinates() (stream, source binlog.Position) {
 	return stream, source
 }
 
-// writer returns the UUID of the server that wrote a file. Files from before formats.Summaries do
+// writer returns the UUID of the server that wrote a file. Files from before format 3 do
 // not name it. At that time a stream had only one source.
 func (s *state) writer(f *file) string {
 	if f.source == "" && len(s.followed) > 0 {

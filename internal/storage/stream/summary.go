@@ -42,7 +42,7 @@ type Summary struct {
 	Transactions uint64
 	End          uint64
 	// GTIDs are those of the transactions, in order. Anonymous transactions have none. Those of MariaDB
-	// are stored from formats.MariaGTIDs on: see Link.Append.
+	// are stored from format 5 on: see Link.Append.
 	GTIDs []gtid.GTID
 	// SourceEnd is where the run ends in the source's file. It is stored in the header of the
 	// entry, not in the encoded summary. 0 means that the source has the same bytes, directly after
@@ -83,7 +83,7 @@ func (s *Summary) Head(ev []byte, c binlog.Checksum) error {
 	return nil
 }
 
-// withoutMaria returns the summary as releases before formats.MariaGTIDs wrote it.
+// withoutMaria returns the summary as releases before format 5 wrote it.
 func (s Summary) withoutMaria() Summary {
 	if len(s.GTIDs) > 0 && isMaria(s.GTIDs[0]) { // then all are
 		s.GTIDs = nil

@@ -71,7 +71,7 @@ func (w *Walk) Next(types binlog.Types, run []byte, sum *Summary) (at int, err e
 			w.tracker.ForgetMaria()
 		}
 		sum.Checksum, _ = w.tracker.Checksum()
-		// Releases before formats.MariaGTIDs could cut a GTID_LIST.
+		// Releases before format 5 could cut a GTID_LIST.
 		listed := w.Maria && hdr.Type == binlog.TypeMariaGTIDList && len(head) == int(hdr.Length)
 		if hdr.Type == binlog.TypePreviousGTIDs || listed {
 			if err := sum.Head(head, sum.Checksum); err != nil {

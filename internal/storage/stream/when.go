@@ -71,7 +71,7 @@ func (s *Stream) clock() time.Time {
 func (s *Stream) clockLocked() time.Time {
 	clocks := []time.Time{s.cfg.Now()}
 	for _, p := range s.peerNeeds {
-		if ago := time.Since(p.at); p.Clock != 0 && ago <= peerFresh {
+		if ago := time.Since(p.at); ago <= peerFresh {
 			clocks = append(clocks, time.UnixMilli(p.Clock).Add(ago))
 		}
 	}

@@ -20,7 +20,7 @@ func (c *testClock) now() time.Time { return time.Unix(c.seconds.Load(), 0) }
 
 // clockRig returns a rig with five files, whose events are an hour old. One file ends each minute.
 // With future, the second file has an event of next year. The setting "slots/s" keeps a file.
-func clockRig(t *testing.T, format uint16, future bool) (*rig, *testClock) {
+func clockRig(t *testing.T, future bool) (*rig, *testClock) {
 	t.Helper()
 	r, clock := newRig(t, memfs.New(1)), new(testClock)
 	if err := r.s.Close(); err != nil {
@@ -28,8 +28,7 @@ func clockRig(t *testing.T, format uint16, future bool) (*rig, *testClock) {
 	}
 	const start = 1700000000
 	clock.seconds.Store(start)
-	r.cfg.FS, r.cfg.Now, r.cfg.Cluster.Peering.MaxFormat = memfs.New(2), clock.now, format
-	r.cfg.Cluster.Peering.MinFormat = format
+	r.cfg.FS, r.cfg.Now = memfs.New(2), clock.now
 	var limits testLimits
 	r.cfg.Retention = limits.retention
 	r.cfg.Kept = func(now meta.Settings) []string {
@@ -66,22 +65,24 @@ func clockRig(t *testing.T, format uint16, future bool) (*rig, *testClock) {
 // TestRetentionFutureEvent: a session of the source has set its TIMESTAMP to next year for one
 // statement. The file expires with the others. Otherwise, it and all later files stay for a year.
 func TestRetentionFutureEvent(t *testing.T) {
-	for _, format := range []uint16{0, 3} { // 0 is the newest one
-		r, clock := clockRig(t, format, true)
-		clock.seconds.Add(3600)
+	r, clock := clockRig(t, true)
+	clock.seconds.Add(3600)
+	for _, ends := range []string{"stored", "missing, as before format 4"} {
 		if got := r.s.expired().Keep; got != "binlog.000005" {
-			t.Errorf("format %d: retention keeps the files from %q on, want binlog.000005", format, got)
+			t.Errorf("the ends are %s: retention keeps the files from %q on, want binlog.000005", ends, got)
 		}
-		if stored := r.s.state.files[0].ended != 0; stored != (format == 0) { // older nodes do not know it
-			t.Errorf("format %d: the end of a file is stored: %v", format, stored)
+		r.s.mu.Lock()
+		for i := range r.s.state.files {
+			r.s.state.files[i].ended = 0
 		}
+		r.s.mu.Unlock()
 	}
 }
 
 // TestLateSource: the clock of the source is an hour late. Ages count by kingbus's clock, in
 // retention, purges and searches. Points in time mean the timestamps of the binlog.
 func TestLateSource(t *testing.T) {
-	r, clock := clockRig(t, 0, false)
+	r, clock := clockRig(t, false)
 	if got := r.s.expired().Keep; got != "" {
 		t.Errorf("retention removes the files before %s, which are seconds old", got)
 	}
@@ -117,7 +118,7 @@ func TestLateSource(t *testing.T) {
 // TestLeaderWithWrongClock: the leader's clock is an hour ahead of those of the other nodes and of the
 // source. The source's clock counts as right.
 func TestLeaderWithWrongClock(t *testing.T) {
-	r, clock := clockRig(t, 0, false)
+	r, clock := clockRig(t, false)
 	for _, node := range []string{"n2", "n3"} {
 		right := clock.now().Add(-time.Hour).UnixMilli()
 		r.s.receivePeerReport(node, fmt.Appendf(nil, `{"process":"1","clock":%d}`, right))
@@ -132,7 +133,7 @@ func TestLeaderWithWrongClock(t *testing.T) {
 }
 
 // TestEnded: when files ended, with leaders whose clocks are wrong, and for files from before
-// formats.Clock.
+// format 4.
 func TestEnded(t *testing.T) {
 	const now = 1000
 	for _, tc := range []struct {
@@ -208,7 +209,4 @@ func TestClock(t *testing.T) {
 	want("this clock is in the middle", 1000)
 	own = time.Unix(1_000_000, 0)
 	want("this clock was changed since the last reports", 2000)
-	own = time.Unix(1000, 0)
-	report("n3", 0) // an older release
-	want("a node does not report its clock", 1)
 }

@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,45 +13,35 @@ import (
 	"kingbus/test/kit/keytest"
 	"kingbus/test/kit/launch"
 	"kingbus/test/kit/mysqltest"
-	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
 
 // TestWayBack: a held upgrade, a backup, a failover, a downgrade, a switchover, another upgrade and its end lose no
-// confirmed commit. The old release reads the archive until a protection of the new format is in use.
+// confirmed commit. The old release reads the archive.
 func TestWayBack(t *testing.T) {
 	rig.Declare(t)
-	held := need.More(t, nil, releases[5:])
 	t.Parallel()
-	for _, old := range held {
-		t.Run(old.version, func(t *testing.T) {
-			s := newHeldSite(t, old)
-			s.upgradeWithHold()
-			s.failOver()
-			s.downgrade()
-			s.finish()
-			if old.format == 8 {
-				s.protectArchive()
-			}
-		})
-	}
+	s := newHeldSite(t)
+	s.upgradeWithHold()
+	s.failOver()
+	s.downgrade()
+	s.finish()
 }
 
 type heldSite struct {
 	*rig.Cluster
-	format                  uint16 // of the old release
 	release                 string
 	db1, db2                *mysqltest.Instance
 	book                    *rig.Book
 	archive, login, scratch []string // flags
 }
 
-func newHeldSite(t *testing.T, old release) *heldSite {
+func newHeldSite(t *testing.T) *heldSite {
 	dir := rig.Dir(t)
 	key := keytest.Save(t, filepath.Join(dir, "archive.key"), keytest.New(t))
 	s := &heldSite{
-		release: rig.BuildRelease(t, old.commit), format: old.format,
+		release: rig.BuildRelease(t, previous),
 		archive: []string{"--archive", "file://" + t.TempDir(), "--archive-identity-file", key},
 		login:   []string{"--user", "dba", "--password-file", rig.PasswordFile(t, dir)},
 		scratch: []string{"--mysqld", mysqltest.Installed(t, mysqltest.MySQL84), "--work-dir", mysqltest.OpenDir(t)},
@@ -105,7 +94,7 @@ func (s *heldSite) roll(release string, env ...string) {
 	}
 }
 
-func (s *heldSite) hold() string { return fmt.Sprint("HOLD_DATA_FORMAT=", s.format) }
+func (s *heldSite) hold() string { return fmt.Sprint("HOLD_DATA_FORMAT=", formats.Oldest) }
 
 func (s *heldSite) awaitHold() {
 	for _, n := range s.Nodes {
@@ -130,13 +119,8 @@ func (s *heldSite) upgradeWithHold() {
 	s.roll("", s.hold(), "KINGBUS_LOOPBACK_CLIENTS=keep")
 	s.awaitHold()
 	n := s.Nodes["n1"]
-	rig.Wants(s.T, n.Insist("status"), fmt.Sprint("HELD at data format ", s.format))
-	if s.format == 8 {
-		n.Await("the new setting", func(st api.Status) bool { return len(st.Upgrade.Remove["n2"]) > 0 })
-		rig.Wants(s.T, n.Insist("status"), "on n2, first remove loopback-clients")
-		out, _ := n.Run("config", "set", "inject-empty=true")
-		rig.Wants(s.T, out, "needs data format 9", "kingbus upgrade finish")
-	} else if out := n.Insist("status"); strings.Contains(out, "first remove") {
+	rig.Wants(s.T, n.Insist("status"), fmt.Sprint("HELD at data format ", formats.Oldest))
+	if out := n.Insist("status"); strings.Contains(out, "first remove") {
 		s.T.Errorf("the old release starts with these settings, but the status says:\n%s", out)
 	}
 	n.Insist("config", "set", "primary-networks=127.0.0.0/8")
@@ -183,17 +167,4 @@ func (s *heldSite) finish() {
 	s.book.Check(s.db2, true)
 	n.Insist("verify")
 	s.run(s.release, "archive list")
-}
-
-// protectArchive turns on a protection that 0.6.0 lacks, so that 0.6.0 must refuse to recover the cluster.
-func (s *heldSite) protectArchive() {
-	t, n := s.T, s.Nodes["n1"]
-	n.Insist("config", "set", "loopback-clients=avoid")
-	wait.For(t, "the minimum format", func() error {
-		_, err := os.Stat(strings.TrimPrefix(s.archive[1], "file://") + "/cluster/2000000009.json")
-		return err
-	})
-	out, _ := launch.Command(t.Context(), s.release, "recover", "--data-dir", filepath.Join(s.Dir, "recovered"),
-		"--from-archive", s.archive[1], s.archive[2], s.archive[3]).CombinedOutput()
-	rig.Wants(t, string(out), "the archive needs data format 9")
 }

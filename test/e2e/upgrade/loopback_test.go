@@ -59,6 +59,7 @@ func TestLoopback(t *testing.T) {
 	m.logIn(remote)
 	m.Stop()
 
+	// A node that runs alone can skip releases. Only those up to 0.6.0 begin a cluster without the setting.
 	m = start("old", rig.BuildRelease(t, "37f32b75"))
 	m.logIn(local)
 	m.Stop()

@@ -17,48 +17,38 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/keys"
 	"kingbus/test/kit/mysqltest"
-	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
 )
 
-// TestMixedCluster sends all Changes to the only upgraded node of a cluster of each release. The node
+// TestMixedCluster sends all Changes to the only upgraded node of a cluster of the previous release. The node
 // refuses those that the older nodes could not read or carry out. After each command, the older
 // nodes still work. At the end, an older leader fails over.
 func TestMixedCluster(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
-	for _, release := range need.More(t, releases[len(releases)-1:], releases) {
-		t.Run(release.version, func(t *testing.T) {
-			m := newMixed(t, release.commit, release.format)
-			for _, change := range Changes() {
-				m.send(change)
-				m.checkOldNodes(change.Command)
-			}
-			old := m.oldLeader()
-			old.Insist("binlog", "purge", "--before", "168h") // the command is always the new one
-			source := m.db1
-			if release.format >= formats.Renumbering {
-				old.Insist("binlog", "find", "--time", "0s")
-				source = m.db2
-			}
-			rig.Execute(t, source, "INSERT INTO d.t VALUES (1)")
-			m.AwaitExecuted(rig.ExecutedOf(t, source))
-		})
+	m := newMixed(t)
+	for _, change := range Changes() {
+		m.send(change)
+		m.checkOldNodes(change.Command)
 	}
+	old := m.oldLeader()
+	old.Insist("binlog", "purge", "--before", "168h") // the command is always the new one
+	old.Insist("binlog", "find", "--time", "0s")
+	rig.Execute(t, m.db2, "INSERT INTO d.t VALUES (1)")
+	m.AwaitExecuted(rig.ExecutedOf(t, m.db2))
 }
 
-// mixed is a cluster in which n1 and n2 run an earlier release. It begins with the source db1.
+// mixed is a cluster in which n1 and n2 run the previous release. It begins with the source db1.
 type mixed struct {
 	*rig.Cluster
-	format   uint16
 	upgraded *rig.Node
 	db1, db2 *mysqltest.Instance
 	values   map[string]string // for $NAME in a command
 }
 
-func newMixed(t *testing.T, commit string, format uint16) *mixed {
-	release, dir := rig.BuildRelease(t, commit), rig.Dir(t)
+func newMixed(t *testing.T) *mixed {
+	release, dir := rig.BuildRelease(t, previous), rig.Dir(t)
 	db1 := rig.StartSource(t, dir, mysqltest.Options{Name: "db1", Persist: true})
 	db2 := rig.StartSource(t, dir, mysqltest.Options{Name: "db2", Persist: true})
 	rig.CreateManager(t, db1)
@@ -70,7 +60,7 @@ func newMixed(t *testing.T, commit string, format uint16) *mixed {
 		}
 	}
 	c := rig.NewClusterOf(t, release, dir, db1, 3)
-	m := &mixed{Cluster: c, format: format, upgraded: c.Nodes["n3"], db1: db1, db2: db2}
+	m := &mixed{Cluster: c, upgraded: c.Nodes["n3"], db1: db1, db2: db2}
 	m.upgraded.Stop()
 	m.upgraded.Release = ""
 	m.upgraded.Start()
@@ -106,7 +96,7 @@ func (m *mixed) send(c Change) {
 		args[i] = os.Expand(args[i], func(name string) string { return m.values[name] })
 	}
 	want := c.Unfit
-	if m.format < c.Needs {
+	if formats.Oldest < c.Needs {
 		want = cmp.Or(c.Refusal, "finish the upgrade")
 	}
 	if want == "" {
@@ -162,17 +152,15 @@ func (m *mixed) catchUp() {
 	source := m.AwaitSource([]*mysqltest.Instance{m.db1, m.db2})
 	rig.Execute(m.T, source, "INSERT INTO d.t VALUES (0)")
 	m.AwaitExecuted(rig.ExecutedOf(m.T, source))
-	if m.format >= formats.Renumbering { // else db2 is no replica
-		rig.AwaitCaughtUp(m.T, m.db1, source)
-		rig.AwaitCaughtUp(m.T, m.db2, source)
-	}
+	rig.AwaitCaughtUp(m.T, m.db1, source)
+	rig.AwaitCaughtUp(m.T, m.db2, source)
 }
 
 // checkOldNodes waits until the older nodes have applied the last change. They must be ready, and
 // read the settings as the upgraded node does.
 func (m *mixed) checkOldNodes(command string) {
 	now := m.upgraded.Await("its status", func(api.Status) bool { return true })
-	if now.Cluster.Format != m.format {
+	if now.Cluster.Format != formats.Oldest {
 		m.T.Fatalf("after %s, the cluster writes format %d", command, now.Cluster.Format)
 	}
 	for _, old := range []*rig.Node{m.Nodes["n1"], m.Nodes["n2"]} {
@@ -213,7 +201,7 @@ type view struct {
 
 func (m *mixed) viewOf(n *rig.Node) (v view, err error) {
 	err = errors.Join(readInto(n, api.OpGetSource, &v.Source), readInto(n, api.OpListUsers, &v.Users))
-	if err != nil || m.format < formats.Renumbering {
+	if err != nil {
 		return v, err
 	}
 	if err = readInto(n, api.OpGetSwitchover, &v.Switch); api.HasCode(err, api.CodeNotFound) { // none yet

@@ -129,6 +129,12 @@ func (p *Process) openDoors() []string {
 // still lack a leader and a source then.
 func (p *Process) Start() {
 	p.T.Helper()
+	p.StartUntil(" msg=ready ")
+}
+
+// StartUntil starts the process, and waits until it has logged a text, or has ended.
+func (p *Process) StartUntil(logged string) {
+	p.T.Helper()
 	var before int64
 	info, err := os.Stat(p.Log)
 	if err == nil { // the first start creates the file
@@ -149,7 +155,7 @@ func (p *Process) Start() {
 		if err != nil || proc.Ended() {
 			return err
 		}
-		return wait.That(bytes.Contains(text[before:], []byte(" msg=ready ")), "its log has %q", text[before:])
+		return wait.That(bytes.Contains(text[before:], []byte(logged)), "its log has %q", text[before:])
 	})
 }
 

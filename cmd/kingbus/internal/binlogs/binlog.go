@@ -126,10 +126,6 @@ must be set up again.`,
 			return err
 		}
 		done, err := api.OpPurgeBinlogs.Call(cmd.Context(), c.Client, request)
-		if request.SecondsAgo != nil && api.LacksField(err, "seconds_ago") {
-			request.Before, request.SecondsAgo = timeAgo(*request.SecondsAgo), nil
-			done, err = api.OpPurgeBinlogs.Call(cmd.Context(), c.Client, request)
-		}
 		if err != nil {
 			return cli.WithCode(cli.ExitFailed, err)
 		}
@@ -160,7 +156,7 @@ func parseTime(flag, s string) (at time.Time, secondsAgo *float64, err error) {
 	return m.At, nil, nil
 }
 
-// timeAgo returns the time for an age by this machine's clock. Nodes before 0.3.0 accept no ages.
+// timeAgo returns the time for an age by this machine's clock.
 func timeAgo(seconds float64) time.Time {
 	return time.Now().Add(-time.Duration(seconds * float64(time.Second)))
 }

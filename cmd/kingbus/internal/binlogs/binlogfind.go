@@ -63,10 +63,6 @@ by kingbus's clock, also if the clock of the source is wrong.`,
 		}
 		ctx, end := showingSearch(cmd.Context(), p.Stderr)
 		place, err := api.OpFindPosition.Call(ctx, c.Client, request)
-		if request.SecondsAgo != nil && api.LacksField(err, "seconds_ago") {
-			request.Time, request.SecondsAgo = timeAgo(*request.SecondsAgo), nil
-			place, err = api.OpFindPosition.Call(ctx, c.Client, request)
-		}
 		end()
 		if err != nil {
 			return cli.WithCode(cli.ExitFailed, err)

@@ -248,32 +248,12 @@ func (c nodeReader) searchBinlog(
 	switch {
 	case err == nil:
 		return *last.Done, each(last.Line)
-	case api.LacksField(err, "readable") && req.Readable,
-		api.LacksField(err, "around") && req.Around == search.AroundFew:
-		return c.searchOlderNode(ctx, req, each)
 	case !cli.IsInterrupted(err):
-		return done, conditionError(req.Filter, err)
+		return done, err
 	case ctx.Err() != nil:
 		return done, errors.New("the search was interrupted, so older transactions are missing")
 	case errors.Is(err, io.EOF):
 		return done, errors.New("the node closed the connection before the search had ended; look at its log")
 	}
 	return done, fmt.Errorf("the search was interrupted, so older transactions are missing: %w", err)
-}
-
-// searchOlderNode repeats a search without the fields that the user has not asked for.
-func (c nodeReader) searchOlderNode(
-	ctx context.Context, req search.Request, each func(search.Line) error,
-) (search.Summary, error) {
-	few := req.Around == search.AroundFew
-	req.Readable = false
-	if few {
-		req.Around = ""
-	}
-	done, err := c.searchBinlog(ctx, req, each)
-	if err == nil && few && done.Next == nil && done.Matches > 0 && done.Matches <= search.FewMatches {
-		err = each(search.Line{Note: &search.Note{Code: search.NoteAround, Text: "this node runs an older kingbus, " +
-			"which cannot show what a connection did around a match. Use an upgraded node, or give --server"}})
-	}
-	return done, err
 }

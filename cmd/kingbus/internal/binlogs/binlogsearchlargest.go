@@ -20,7 +20,7 @@ const (
 )
 
 // largest finds the transactions with the most rows in the range of a search that has reached its limit. On a busy
-// server, the newest matches cover only seconds. It sends ordinary searches, so older nodes can answer.
+// server, the newest matches cover only seconds.
 type largest struct {
 	out   *searchOutput
 	began time.Time // the first search

@@ -396,14 +396,7 @@ func (r *restoring) run(ctx context.Context) error {
 func (r *restoring) step(ctx context.Context, ask api.RestoreServer) (restore.Progress, error) {
 	ctx, end := showingSearch(ctx, r.p.Stderr)
 	defer end()
-	far, err := r.c.Step(ctx, ask)
-	if api.LacksField(err, "doubts") { // during a rolling upgrade
-		ask.Doubts = nil
-		far, err = r.c.Step(ctx, ask)
-		far.Warnings = append(far.Warnings, "the node runs an older kingbus, so the server will not remember its "+
-			"doubts. If it becomes a replica, run `kingbus server compare` before any switchover")
-	}
-	return far, err
+	return r.c.Step(ctx, ask)
 }
 
 func (r *restoring) done(out io.Writer, far restore.Progress) error {

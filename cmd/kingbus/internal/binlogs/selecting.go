@@ -3,12 +3,10 @@ package binlogs
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"strconv"
 	"strings"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/admin/api"
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/recovery/search"
 )
@@ -57,14 +55,4 @@ func (v *rowsValue) Set(text string) error {
 		return errors.New(`give a number, or "all"`)
 	}
 	return nil
-}
-
-// conditionError explains why a node refuses a filter that this command has accepted.
-func conditionError(f search.Filter, err error) error {
-	var e *api.Error // a failure during the work has status 200
-	if errors.As(err, &e) && e.Status == http.StatusBadRequest && api.ReasonOf(err) == "" && !f.OnlyExact() {
-		return fmt.Errorf("the node may run an older kingbus, which knows only the condition COLUMN=VALUE. "+
-			"Upgrade it, or use another node. It says: %w", err)
-	}
-	return err
 }

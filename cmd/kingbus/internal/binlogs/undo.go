@@ -209,7 +209,7 @@ func (c nodeReader) undo(ctx context.Context, req undo.Request, w, stderr io.Wri
 	case err == nil:
 		return *last.Plan, nil
 	case !cli.IsInterrupted(err):
-		return plan, conditionError(req.Filter, err)
+		return plan, err
 	case ctx.Err() != nil:
 		return plan, errors.New("interrupted; no script was written")
 	}

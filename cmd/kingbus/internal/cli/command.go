@@ -61,20 +61,11 @@ func Changing(p Process, cmd *cobra.Command, first Names,
 // unchanged. Otherwise, show prints it.
 func Listing[T any](p Process, cmd *cobra.Command, op api.Read[T],
 	show func(ctx context.Context, c *Client, v T) error) *cobra.Command {
-	return CheckedListing(p, cmd, op, func(context.Context, *Client, T) error { return nil }, show)
-}
-
-// CheckedListing is like Listing. If check fails, it prints nothing, also with --json.
-func CheckedListing[T any](p Process, cmd *cobra.Command, op api.Read[T],
-	check, show func(ctx context.Context, c *Client, v T) error) *cobra.Command {
 	cmd.Args = cobra.NoArgs
 	asJSON := cmd.Flags().Bool("json", false, "print all details as JSON")
 	return Asking(p, cmd, nil, func(ctx context.Context, c *Client, _ []string) error {
 		v, text, err := op.Text(ctx, c.Client, nil)
 		if err != nil {
-			return err
-		}
-		if err := check(ctx, c, v); err != nil {
 			return err
 		}
 		if *asJSON {

@@ -117,13 +117,9 @@ func checkCommand(p cli.Process) *cobra.Command {
 			report, goals = report.WithAlike(), append(slices.DeleteFunc(goals, isAlike), health.Alike)
 		}
 		shown := report.Only(goals)
-		switch {
-		case len(*selected) == 0:
+		if len(*selected) == 0 {
 			shown = shown.WithUnused(report.Unused...)
 			shown.Undo = report.Undo
-		case report.Undo == nil && slices.Contains(goals, health.Undo):
-			return cli.WithCode(cli.ExitFailed, errors.New("the node runs an older kingbus, which cannot check undo: "+
-				"upgrade it, or use another node"))
 		}
 		if *strict {
 			doubtCheck(cmd.Context(), p, shown, len(args) == 0, ask)

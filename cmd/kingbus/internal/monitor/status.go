@@ -75,7 +75,9 @@ func writeStatus(out io.Writer, st api.Status) error {
 		fmt.Fprintf(w, "%s\t%s\n", name, fmt.Sprintf(format, args...))
 	})
 
-	printSummary(row, st.Now, admin.SummaryOf(st))
+	if st.Verdict != nil {
+		printSummary(row, st.Now, *st.Verdict)
+	}
 	for _, f := range st.VoterFindings {
 		name := "NEXT LEADER"
 		switch f.ID {
@@ -149,14 +151,8 @@ func printNode(rows codedRows, st api.Status) {
 		ready = "NOT READY: " + strings.Join(st.Reasons, "; ")
 	}
 	summary("node", "%s, %s, up %s", ready, st.Version, cli.Span(st.Now.Sub(st.Started)))
-	role := string(st.Cluster.Role)
-	if role == "" { // older nodes do not report a role
-		role = "follower"
-		if st.Node.Leader {
-			role = "leader"
-		}
-	}
-	row("raft", "%s in term %d, applied %d of %d entries", role, st.Node.Term, st.Node.Applied, st.Node.LastIndex)
+	row("raft", "%s in term %d, applied %d of %d entries", st.Cluster.Role, st.Node.Term, st.Node.Applied,
+		st.Node.LastIndex)
 	if st.Cluster.Damaged > 0 {
 		row("  CORRUPT", "%s", check.CorruptLog(st.Cluster.Name).Line())
 	}

@@ -5,7 +5,6 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
-	"kingbus/internal/base/formats"
 )
 
 // printUpgrade prints whether an unfinished upgrade can be taken back.
@@ -38,13 +37,6 @@ func printUpgradeDetails(row printRow, st api.Status) {
 
 // downgradeSteps returns what an operator must do before installing the release of the cluster's data format.
 func downgradeSteps(st api.Status) (steps []string) {
-	if st.Cluster.Format < formats.Stopping {
-		steps = append(steps, "first remove the drop-in kingbus-handover.conf from each server that has it")
-	}
-	if st.Cluster.Format < formats.LeaderStarts {
-		steps = append(steps,
-			"if a MariaDB's configuration has kingbus-starts, first remove that line and skip_slave_start")
-	}
 	for _, m := range st.Cluster.Members {
 		if list := st.Upgrade.Remove[m.Name]; len(list) > 0 {
 			steps = append(steps, "on "+m.Name+", first remove "+strings.Join(list, ", "))

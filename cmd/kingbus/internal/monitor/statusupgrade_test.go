@@ -15,15 +15,3 @@ func TestHoldInShortStatus(t *testing.T) {
 		t.Error(got)
 	}
 }
-
-// TestDowngradeInStatus: under 0.6.0, these lines keep a replica stopped after its restart. 0.7.0 needs them.
-func TestDowngradeInStatus(t *testing.T) {
-	need.NoRace(t)
-	for format, want := range map[uint16]bool{8: true, 9: false} {
-		var out strings.Builder
-		err := writeStatus(&out, api.Status{Cluster: api.Cluster{Format: format}, Upgrade: &api.Upgrade{Held: true}})
-		if err != nil || strings.Contains(out.String(), "remove that line and skip_slave_start") != want {
-			t.Error(format, err, out.String())
-		}
-	}
-}

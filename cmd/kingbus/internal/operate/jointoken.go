@@ -46,9 +46,7 @@ of the nodes to its owner.`,
 		}
 		fmt.Fprintf(p.Stderr, "This token works once, until %s. On the new machine, give it to `%s`.\n",
 			token.Expires.Format(time.RFC3339), cli.Printable(cli.JoinLine(token.Address)))
-		if token.ID != "" { // an older node sends none
-			fmt.Fprintf(p.Stderr, "To revoke it, run `kingbus node token revoke %s`.\n", cli.Printable(token.ID))
-		}
+		fmt.Fprintf(p.Stderr, "To revoke it, run `kingbus node token revoke %s`.\n", cli.Printable(token.ID))
 		return out.Result(token, cli.Printable(token.Token))
 	})
 }

@@ -51,7 +51,6 @@ error 1236. All others continue.`,
 		if r.Skipped, err = history.ParseReused(*skipped); err != nil {
 			return cli.UsageError("--skipped: %w", err)
 		}
-		r.Reused.AddSet(r.Skipped) // an older node may ignore Skipped
 		r.Start, r.DryRun = input.FileName(r.Start), true
 		plan, err := newHistory(ctx, c, r)
 		if err != nil {

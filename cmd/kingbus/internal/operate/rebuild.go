@@ -50,14 +50,9 @@ func (r rejoining) copiesInstead(ctx context.Context, rewind roster.Rewind) bool
 	return plan.From != ""
 }
 
-// planRebuild asks for a dry run. An older node refuses its fields, and changes nothing.
+// planRebuild asks for a dry run.
 func (r rejoining) planRebuild(ctx context.Context) (rejoin.Rebuild, error) {
-	plan, err := api.OpRebuildServer.Call(ctx, r.c.Client, api.RebuildServer{DryRun: true, ForceCopy: r.force}, r.name)
-	if api.LacksField(err, "dry_run") { // the usual advice, to leave out the option, would erase the server
-		err = errors.New("the node runs an older kingbus, whose rebuild has neither --dry-run nor --force-copy. " +
-			"Nothing was changed: give --admin the address of an upgraded node")
-	}
-	return plan, err
+	return api.OpRebuildServer.Call(ctx, r.c.Client, api.RebuildServer{DryRun: true, ForceCopy: r.force}, r.name)
 }
 
 // forceCopy rebuilds a server even if it can replicate.

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/base/lookup"
@@ -133,7 +132,7 @@ func rotatedText(o prepare.RotateOptions) string {
 // operator has named the file of the managing account.
 func (r *preparation) useRotated(ctx context.Context, c *cli.Client, ownFile bool) error {
 	all, err := c.Cluster().Passwords(ctx)
-	if api.HasCode(err, api.CodeNotFound) || err != nil && r.dry { // an older node, or the token that only reads
+	if err != nil && r.dry { // the token that only reads
 		return nil
 	}
 	r.opts.Rotated = all.Rotated

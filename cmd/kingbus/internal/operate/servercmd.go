@@ -108,34 +108,13 @@ func serverListCommand(p cli.Process) *cobra.Command {
 	}
 	upgrade := cmd.Flags().Bool("upgrade", false,
 		"list the settings, accounts and plugins that stand in the way of an upgrade to MySQL 8.4 or 9.7")
-	check := func(ctx context.Context, c *cli.Client, list []fleet.Listed) error {
-		if !*upgrade || len(list) == 0 {
-			return nil
-		}
-		return needUpgradeChecks(ctx, c)
-	}
 	show := func(_ context.Context, _ *cli.Client, list []fleet.Listed) error {
 		if !*upgrade || len(list) == 0 {
 			return writeServers(p.Stdout, list)
 		}
 		return writeUpgrades(p.Stdout, list)
 	}
-	return cli.CheckedListing(p, cmd, api.OpListServers, check, show)
-}
-
-// needUpgradeChecks returns an error for a node before 0.3.0. Such a node does not check the servers,
-// and its response looks as if it had found nothing.
-func needUpgradeChecks(ctx context.Context, c *cli.Client) error {
-	const firstFormat = 5 // the data format of 0.3.0
-	group, err := api.OpGetCluster.Call(ctx, c.Client)
-	if err != nil {
-		return err
-	}
-	if node, ok := group.Member(group.Name); ok && node.MaxFormat < firstFormat {
-		return errors.New("the servers were not checked, because the node runs an older kingbus than this command: " +
-			"upgrade the node, or ask an upgraded node with --admin")
-	}
-	return nil
+	return cli.Listing(p, cmd, api.OpListServers, show)
 }
 
 func writeServers(out io.Writer, list []fleet.Listed) error {

@@ -101,8 +101,7 @@ func TestStatesThatStay(t *testing.T) {
 	}
 }
 
-// TestMinimumFormat: only a cluster that cannot be downgraded locks older releases out, and only if they
-// would misread the archive.
+// TestMinimumFormat: a cluster locks older releases out only if they would misread the archive.
 func TestMinimumFormat(t *testing.T) {
 	a := archive.New(archive.Config{Store: newStore(t)})
 	_, err := a.Claim(t.Context(), archive.Owner{})
@@ -110,9 +109,9 @@ func TestMinimumFormat(t *testing.T) {
 	imported, err := gtid.ParseSet(gtid.UUID{1}.String() + ":1")
 	succeeds(t, err)
 	w := archive.StateWriter{Archive: a, Writer: archive.Writer{Generation: 1}}
-	for i, s := range []archive.State{{Format: 6, Imported: imported}, {Format: 7}, {Format: 7, Imported: imported}} {
+	for i, s := range []archive.State{{}, {Imported: imported}} {
 		succeeds(t, w.Put(t.Context(), s))
-		if got := objects(t, a.Store, "cluster/"); len(got) != 1+i/2 {
+		if got := objects(t, a.Store, "cluster/"); len(got) != 1+i {
 			t.Errorf("after %+v: %v", s, got)
 		}
 	}

@@ -43,7 +43,7 @@ func (t *term) pollBackups(ctx context.Context) error {
 // nothing from their time can be restored.
 func (t *term) noteWrong(ctx context.Context) {
 	st, settings := t.Stream.Status(), t.Stream.Settings()
-	if st.Node.Format < formats.Drifts || !t.listed.Load() {
+	if !t.listed.Load() {
 		return
 	}
 	l, now := *t.backupList.Load(), time.Now()
@@ -103,7 +103,7 @@ func (t *term) keepMark(ctx context.Context) error {
 
 // requireLongTerm keeps an older release from beginning a cluster that would remove the monthly and yearly backups.
 func (t *term) requireLongTerm(ctx context.Context, r archive.Retention) error {
-	if t.required || r.In(t.Stream.Status().Node.Format).LongTerm == (archive.LongTerm{}) {
+	if t.required || r.LongTerm == (archive.LongTerm{}) {
 		return nil
 	}
 	err := t.Archive.Require(ctx, formats.LongTerm)

@@ -115,7 +115,7 @@ func (t *term) updateKeys(ctx context.Context) error {
 		}
 		return map[string]json.RawMessage{RecipientsKey: meta.Encode(Recipients{t.Archive.Store.String(), keys})}, nil
 	})
-	if err != nil && !errors.Is(err, meta.ErrOldFormat) { // the oldest format has no settings
+	if err != nil {
 		return err
 	}
 	if slices.Equal(keys, t.keys) {

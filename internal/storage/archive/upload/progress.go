@@ -74,19 +74,12 @@ func (u *Uploader) progress(ctx context.Context, next string) error {
 
 func (u *Uploader) store(ctx context.Context, p Progress) error {
 	value := meta.Encode(p)
-	err := meta.Decide(ctx, u.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(ctx, u.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		if string(now.Values[Key]) == string(value) {
 			return nil, nil
 		}
 		return map[string]json.RawMessage{Key: value}, nil
 	})
-	if errors.Is(err, meta.ErrOldFormat) { // retention of older nodes does not know the archive
-		if u.Hold != nil {
-			u.Hold.next.Store(&p.Next)
-		}
-		return nil
-	}
-	return err
 }
 
 // Forget removes the progress, so that retention keeps nothing for the archive.

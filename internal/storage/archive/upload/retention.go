@@ -114,12 +114,9 @@ func (t *term) updateLimits(ctx context.Context) error {
 	var before, after Limits
 	err := changeLimits(ctx, t.Stream, func(l Limits) Limits {
 		wanted, _ := t.wanted()
-		before, after = l, l.next(wanted.In(t.Stream.Status().Node.Format), time.Now())
+		before, after = l, l.next(wanted, time.Now())
 		return after
 	})
-	if errors.Is(err, meta.ErrOldFormat) { // nothing is removed until the cluster has settings
-		return nil
-	}
 	if err != nil || after.Due.Equal(before.Due) {
 		return err
 	}
@@ -169,7 +166,7 @@ func (u *Uploader) Preview(r archive.Retention) (Expiring, error) {
 	}
 	st := u.Stream.Status()
 	due := st.Now.Add(grace)
-	if e := (Limits{u.retention(), r.In(st.Node.Format), due}).expiring(plan); e != nil {
+	if e := (Limits{u.retention(), r, due}).expiring(plan); e != nil {
 		return *e, nil
 	}
 	return Expiring{At: due}, nil

@@ -38,7 +38,7 @@ func (t *term) storeSettings(ctx context.Context) error {
 	if err := t.checkSettings(ctx); err != nil {
 		return err
 	}
-	if t.common == nil && t.Nodes != nil && t.Stream.Status().Node.Format >= formats.ArchivedNodes {
+	if t.common == nil && t.Nodes != nil {
 		t.common, t.revision = t.Nodes, 0
 	}
 	now := t.Stream.Settings()

@@ -82,7 +82,7 @@ func (t *term) storeState(ctx context.Context) error {
 	state := stateOf(st, t.Stream.Settings())
 	t.findUnlogged(st)
 	state.Unlogged = t.state.unlogged
-	state.Format, state.Oldest = st.Node.Format, t.oldestKept(st)
+	state.Format, state.Oldest = st.Node.Format, t.oldestKept()
 	state.BackupOverdue, state.Final = t.Overdue(), t.isFinal(st)
 	if t.Servers != nil && state.Format >= formats.ArchivedServers {
 		state.Servers = t.Servers()
@@ -164,9 +164,9 @@ func (t *term) archivedEnds(st stream.Status) (ends []binlog.Position) {
 	return ends
 }
 
-// oldestKept returns archive.State.Oldest. A leader of an older release would remove files without notice.
-func (t *term) oldestKept(st stream.Status) string {
-	if t.state.removing.Load() || !t.listed.Load() || st.Node.Format < formats.ArchiveMinimum {
+// oldestKept returns archive.State.Oldest.
+func (t *term) oldestKept() string {
+	if t.state.removing.Load() || !t.listed.Load() {
 		return ""
 	}
 	head, _ := t.Archive.Split()
@@ -198,9 +198,7 @@ func stateOf(st stream.Status, settings meta.Settings) archive.State {
 	if st.SourceEnd.File != "" { // otherwise, the source has not written the current file
 		state.Source = sourceOf(st)
 	}
-	if st.Node.Format >= formats.ArchivedClock {
-		state.ClockAhead = st.Source.ClockAhead
-	}
+	state.ClockAhead = st.Source.ClockAhead
 	for name, value := range st.Source.Variables {
 		if slices.Contains(publicVariables, name) || strings.HasPrefix(name, stream.NotePrefix) {
 			state.Variables[name] = value

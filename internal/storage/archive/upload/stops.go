@@ -101,7 +101,7 @@ func (f *stopFinder) judge(event []byte) string {
 }
 
 func (t *term) storeStops(ctx context.Context, found backups.Stops) error {
-	err := meta.Decide(meta.Automatic(ctx), t.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
+	return meta.Decide(meta.Automatic(ctx), t.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		old := now.Values[formats.StopsKey]
 		all := backups.ParseStops(old)
 		for _, s := range found {
@@ -112,8 +112,4 @@ func (t *term) storeStops(ctx context.Context, found backups.Stops) error {
 		}
 		return nil, nil
 	})
-	if errors.Is(err, meta.ErrOldFormat) { // such a cluster has no backups
-		return nil
-	}
-	return err
 }

@@ -68,9 +68,7 @@ type Config struct {
 	AllowsPlain func() bool
 	// Nodes is archive.Saved.Nodes.
 	Nodes map[string]string
-	// Hold is that of the stream's retention. It may be nil.
-	Hold *Hold
-	Log  *slog.Logger
+	Log   *slog.Logger
 }
 
 // Uploader archives the binlog while its node leads.
