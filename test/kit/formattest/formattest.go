@@ -8,6 +8,7 @@ package formattest
 import (
 	"embed"
 	"encoding"
+	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
@@ -92,7 +93,7 @@ func fieldsOf(f Field, t reflect.Type, quoted bool) []Field {
 	switch {
 	case kind == reflect.Pointer:
 		return fieldsOf(f, t.Elem(), quoted)
-	case t.Name() == "RawMessage", kind == reflect.Interface:
+	case t == reflect.TypeFor[json.RawMessage](), kind == reflect.Interface:
 		f.Type += "JSON"
 	case quoted, t.Implements(reflect.TypeFor[encoding.TextMarshaler]()),
 		kind == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
