@@ -12,6 +12,7 @@ import (
 	_ "time/tzdata" // for SET time_zone on machines without time zone files, such as the Docker image
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
@@ -89,7 +90,7 @@ func rootCommand(p cli.Process) *cobra.Command {
 	explainUsage(root)
 	root.SetOut(p.Stdout)
 	root.SetErr(p.Stderr)
-	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped 120 ") +
+	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", " | flagList ") +
 		"{{if not .HasParent}}\n" + aboutCommands + "\n" + cli.ExitCodes + "\n{{end}}")
 	root.SetVersionTemplate("kingbus {{.Version}}\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
@@ -105,4 +106,12 @@ func rootCommand(p cli.Process) *cobra.Command {
 		return fmt.Errorf("%w%s; see `%s --help`", withoutValue(err), nearFlag(cmd, err), cmd.CommandPath())
 	})
 	return root
+}
+
+func init() { cobra.AddTemplateFunc("flagList", flagList) }
+
+// flagList lists flags for a help text. It blanks the value that pflag shows after each switch, which nobody types.
+func flagList(flags *pflag.FlagSet) string {
+	const value = "[=true|false]"
+	return strings.ReplaceAll(flags.FlagUsagesWrapped(120), value, strings.Repeat(" ", len(value)))
 }
