@@ -25,8 +25,9 @@ const startOrder = "" +
 	"semi-sync, meter, stream, reader of the archive, dialer, listeners, watch of the data key, watch of the " +
 	"leader, report about the CA, emergency, look-ups, reads, server, slots, report about the archive, archive, " +
 	"standby session, watch of new links, source, replication of the source, watch of the connection to the " +
-	"source, watch of tablespaces and plugins, check of forwarded reads, switchover, automatic rejoin, watch of " +
-	"the managed servers, watch of DDL, list of events, marker of the port, primary, watch of the primary, " +
+	"source, watch of tablespaces and plugins, record of late transactions, check of forwarded reads, switchover, " +
+	"automatic rejoin, watch of the managed servers, watch of DDL, list of events, marker of the port, primary, " +
+	"watch of the primary, " +
 	"end of orphaned sessions, list of forwarded sessions, end of dead connections, look at a refused source, " +
 	"readiness of the port, permissions, watch for events, logins for the next leader, leader placement, " +
 	"report of forwarded connections, admin, notifications, certificates, watch of the source, leadership"
