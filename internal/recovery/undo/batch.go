@@ -3,7 +3,10 @@ package undo
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base32"
 	"fmt"
+	"slices"
 
 	"kingbus/internal/mysql/lexer"
 )
@@ -37,9 +40,27 @@ func (s *script) await(t token) {
 func (s *script) createProgress() string {
 	schema := s.chosen[0].Schema
 	s.plan.ProgressTable = schema + "." + progressTable
-	s.batch.table, s.batch.id = lexer.QuoteName(schema)+"."+progressTable, literal(rand.Text())
+	s.batch.table, s.batch.id = lexer.QuoteName(schema)+"."+progressTable, literal(s.progressID())
 	return safe("CREATE TABLE IF NOT EXISTS " + s.batch.table + " (script VARBINARY(64) PRIMARY KEY, " +
 		"batches BIGINT NOT NULL, skipped BIGINT NOT NULL, split BIGINT NOT NULL, part INT NOT NULL) ENGINE = InnoDB")
+}
+
+// progressID returns the key of the script's row in progressTable. Two scripts for the same changes share it, so that
+// only one of them runs. A script with batches has its own, because another one may count its batches differently.
+func (s *script) progressID() string {
+	if s.req.Batch > 0 {
+		return rand.Text()
+	}
+	p := s.plan
+	changes := fmt.Appendln(nil, p.First.Name, p.First.Committed.UnixMicro(), p.Last.Name, p.Transactions, s.rows)
+	for _, t := range s.chosen {
+		changes = fmt.Appendln(changes, t.Quoted())
+	}
+	if slices.Contains(s.req.Despite, DoubtSplit) { // other filters can select as many other rows
+		changes = fmt.Appendf(changes, "%q %q %q", s.req.Where, s.req.Kinds, s.req.Statement)
+	}
+	sum := sha256.Sum256(changes)
+	return base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(sum[:16])
 }
 
 // loadProgress returns the statements that lock and read the progress.

@@ -321,7 +321,7 @@ func (s *script) startTransaction() {
 		statements = append(statements, s.loadProgress()...)
 	}
 	if s.batch.id != "" && s.req.Batch == 0 {
-		statements = append(statements, s.require("@kingbus_batches = 0", "this script has run before"))
+		statements = append(statements, s.require("@kingbus_batches = 0", "a script for these changes has run before"))
 	}
 	s.guard(statements...)
 	for _, t := range s.chosen {

@@ -108,13 +108,23 @@ func (s *site) testTwice(t *testing.T) {
 	})
 	for _, mistake := range []string{"DELETE FROM t LIMIT 1", "INSERT INTO t VALUES (2)", "UPDATE t SET a = 1"} {
 		s.bothScripts(t, "twice without a key: "+mistake, keyless, func(e *example, c client) {
-			want, script := e.rows(), e.script(e.T, c.args(e.write(mistake))...)
+			want, args := e.rows(), c.args(e.write(mistake))
+			script, other := e.script(e.T, args...), e.script(e.T, args...)
 			e.apply(e.T, c, script)
 			c.via = viaForce
-			names(e.T, e.run(e.T, c, script), "NOTHING IS CHANGED: this script has run before")
+			for _, again := range []string{script, other} {
+				names(e.T, e.run(e.T, c, again), "NOTHING IS CHANGED: a script for these changes has run before")
+			}
 			e.wantRows(want)
 		})
 	}
+	s.example(t, "two parts without a key", "CREATE TABLE t (a INT); INSERT INTO t VALUES (1), (2)", func(e *example) {
+		want, mistake := e.rows(), gtids(e.write("DELETE FROM t"))
+		for _, part := range []string{"--where=a=1", "--where=a=2"} {
+			e.apply(e.T, client{via: viaStdin}, e.script(e.T, append(mistake, part, "--despite=split")...))
+		}
+		e.wantRows(want)
+	})
 	s.example(t, "deleted on purpose without a key", keyless, func(e *example) {
 		mistake := gtids(e.write("DELETE FROM t WHERE a = 2"))
 		e.write("INSERT INTO t VALUES (2); DELETE FROM t WHERE a = 2")

@@ -23,7 +23,9 @@ func (w *Writer) change(dst []byte, table string, kind binlog.EventType, value, 
 	dst = w.query(w.gtid(dst), "BEGIN")
 	dst = w.event(dst, binlog.TypeTableMap, 0,
 		slices.Concat([]byte(id+"\x01d\x00"), []byte{byte(len(table))}, []byte(table+"\x00\x01\xfc\x01\x04\x00")))
-	image := func(v []byte) []byte { return append(binary.LittleEndian.AppendUint32([]byte{0}, uint32(len(v))), v...) }
+	image := func(v []byte) []byte {
+		return append(binary.LittleEndian.AppendUint32([]byte{0}, uint32(len(v))), v...)
+	}
 	images := image(value)
 	if kind == binlog.TypeUpdateRows {
 		images = slices.Concat([]byte{1}, images, image(after))
