@@ -19,8 +19,6 @@ import (
 
 // readsText has the functions that may search or cut a text for people, with the reason.
 var readsText = map[string]string{
-	// Texts of kingbus.
-	"api.reasonOf": "the error of an older node",
 	// Stored events, which have no servers before data format 10.
 	"observe.InRetrospect": "the words that all releases have stored",
 	// Values of columns.

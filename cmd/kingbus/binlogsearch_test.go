@@ -25,7 +25,7 @@ func TestSearchResponses(t *testing.T) {
 		{200, match + `{"done": {"incomplete": true}}`, "may be missing", cli.ExitUnknown},
 		{200, match, "before the search had ended", cli.ExitFailed},
 		{200, match + `{"failure": {"error": "no disk", "code": "internal"}}`, "no disk", cli.ExitFailed},
-		{404, `{"error": "unknown path: /api/v1/search", "code": "not_found"}`, "older kingbus", cli.ExitFailed},
+		{404, `{"error": "unknown path: /api/v1/search", "code": "not_found"}`, "unknown path", cli.ExitFailed},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(c.status)

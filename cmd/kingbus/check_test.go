@@ -53,7 +53,7 @@ func TestCheckOldNode(t *testing.T) {
 	}))
 	defer node.Close()
 	if r := call(t, nil, "check", "--admin", node.URL); r.code != cli.ExitFailed ||
-		!strings.Contains(r.stderr, "older") {
+		!strings.Contains(r.stderr, "unknown path") {
 		t.Errorf("%+v", r)
 	}
 }

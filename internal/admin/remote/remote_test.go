@@ -106,7 +106,6 @@ func TestRebuild(t *testing.T) {
 	// The list is requested after each six seconds without a response.
 	recovers := append(slices.Repeat([]any{down}, 6), []fleet.Listed{{Server: list[0].Server}})
 	slowly := slices.Concat([]any{started, down}, slices.Repeat(recovers, 120), []any{done})
-	older := api.Failure{Error: "db1: it is set up as a replica, but does not receive the binlog from k1"}
 	for name, tc := range map[string]struct {
 		save      error
 		responses []any
@@ -122,7 +121,6 @@ func TestRebuild(t *testing.T) {
 		"fails for good": {nil, []any{started, down}, "does not answer", false},
 		"more to lose":   {nil, []any{started, api.Failure{Error: "more", Code: api.CodeSurplus}, done}, "more", false},
 		"no binlog":      {nil, []any{started, reworded, done}, "other words", false},
-		"an older node":  {nil, []any{started, older, done}, "does not receive", false},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			c, requests := scripted(append([]any{list}, tc.responses...)...)
