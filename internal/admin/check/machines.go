@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/health"
 	"kingbus/internal/raftlog/cluster"
@@ -41,7 +40,7 @@ func (f *findings) loopback(v Voter) {
 		ID: "clients_as_localhost", About: health.AboutNode, Name: v.Name, Brief: "makes clients localhost",
 		Text:    "its clients reach " + strings.Join(v.Loopback, ", ") + " from a loopback address. " + harm,
 		Command: "kingbus config set loopback-clients=" + variable.LoopbackAvoid,
-		Next: "first " + formats.Finish + ", and let the accounts of applications and of kingbus log in from the " +
+		Next: "first let the accounts of applications and of kingbus log in from the " +
 			"network address of this node. The command closes the forwarded connections that use loopback",
 	})
 }

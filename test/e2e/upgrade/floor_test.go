@@ -3,6 +3,7 @@ package upgrade
 import (
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -13,6 +14,9 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/formats"
+	"kingbus/internal/raftlog/datakey"
+	"kingbus/internal/raftlog/folder"
+	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -84,7 +88,7 @@ func TestBesideTooOld(t *testing.T) {
 		}
 		rig.Wants(t, string(log), "install 0.9.0 on this node", "stop all nodes")
 		if after := checksums(t, n.Dir); !maps.Equal(before, after) {
-			t.Errorf("the directory of %s has changed from\n%x\nto\n%x", name, before, after)
+			t.Errorf("the directory of %s has changed from\n%v\nto\n%v", name, before, after)
 		}
 		s.commits(s.Names[(i+1)%3])
 		n.Release = old
@@ -102,21 +106,27 @@ func TestBesideTooOld(t *testing.T) {
 	s.finish()
 }
 
-// checksums returns the SHA-256 of each file in a directory.
-func checksums(t *testing.T, dir string) map[string][sha256.Size]byte {
+// checksums returns the SHA-256 of each file in a directory. Each start writes the hard state again, with the next
+// sequence number, so its content stands for that file.
+func checksums(t *testing.T, dir string) map[string]string {
 	t.Helper()
-	sums := map[string][sha256.Size]byte{}
+	sums := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
 		b, err := os.ReadFile(path)
-		sums[path] = sha256.Sum256(b)
+		sums[path] = fmt.Sprintf("%x", sha256.Sum256(b))
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+	found, err := folder.Inspect(vfs.OS{}, dir, datakey.Identities{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	sums[filepath.Join(dir, "hardstate")] = fmt.Sprint(found.HardState)
 	return sums
 }
 

@@ -30,7 +30,7 @@ const ExitCodeList = `  0  success, or a clean stop
   4  inspect, verify, archive verify, backup test or server compare found corruption or a difference
   5  the stop took longer than --shutdown-timeout
   6  the cluster does not accept this node: it was removed, lost data that it had acknowledged, or its version
-     is too old; a restart does not help
+     does not fit; a restart does not help
   7  check: a goal is not reached
   8  check: it is unknown whether a goal is reached; binlog search: matches may be missing;
      backup test, archive verify or server compare has left something unchecked
