@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/base/budget"
@@ -30,6 +32,10 @@ type Process struct {
 	certificates *certificates.Set
 	peerTLS      *tls.Config // TLS between nodes; nil without TLS
 	verifier     wire.Verifier
+
+	// The HTTP API runs early if the start has to wait: see awaitFloor.
+	waiting atomic.Bool  // from then until all parts run
+	opening sync.RWMutex // keeps the status from reading the port while it opens
 }
 
 // New checks the settings as far as possible without the data folder and the network. Its errors

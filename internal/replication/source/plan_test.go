@@ -126,7 +126,7 @@ var resumePlans = []struct {
 		KindBehind, "", 0, false},
 	{"behind by a tag", func(f *facts, s *standing) { s.executed.AddSet(mustSet(fakeUUID + ":foo:1")) },
 		KindBehind, "", 0, false},
-	{"lost history", func(f *facts, s *standing) { f.purged = mustSet(fakeUUID + ":1-61") }, KindLostHistory,
+	{"lost history", func(f *facts, s *standing) { s.at.Pos, f.purged = 4, mustSet(fakeUUID+":1-61") }, KindLostHistory,
 		"", 0, false},
 	{"another server that is still applying what kingbus has", func(f *facts, s *standing) {
 		f.uuid = otherUUID

@@ -76,7 +76,9 @@ func testProbe(t *testing.T) {
 	)
 	f.change(func() { f.answers["SELECT @@GLOBAL.GTID_EXECUTED"] = fakeUUID + ":1" })
 	wantProblem(probe(nil), KindBehind)
-	f.change(func() { f.answers["SELECT @@GLOBAL.SERVER_UUID"] = "cccccccc-1111-2222-3333-444444444444" })
+	f.change(func() { // without GTIDs, another server cannot take the place of the source
+		f.answers["SELECT @@GLOBAL.SERVER_UUID"], f.answers["SELECT @@GLOBAL.GTID_MODE"] = otherUUID, "OFF"
+	})
 	wantProblem(probe(nil), KindOtherSource)
 
 	if n := len(f.requests()); n != 1 {
