@@ -380,8 +380,8 @@ func (f *findings) access(a *upload.Status) {
 			f.block(health.Finding{
 				ID: "archive_access", Goals: goals(health.Recovery), Unknown: true,
 				Text: "node " + node.Name + " has not shown that it can read the archive",
-				Next: "check again in some seconds. If this lasts, check that its storage responds, that the archive " +
-					"has its first file, and that the node runs 0.4.0 or later",
+				Next: "check again in some seconds. If this lasts, check that its storage responds, and that the " +
+					"archive has its first file",
 			})
 		case node.Access.Error != "" && (a.Error == "" || a.Upkeep):
 			f.block(health.Finding{

@@ -96,8 +96,8 @@ func writesWithLink(f Facts, s Situation) Writes {
 		return Writes{
 			Code: WritesUnknown,
 			Text: "kingbus receives the binlog, but cannot see now whether the source is read-only",
-			Next: "if this lasts, check that the source is not shutting down, that it allows the account of kingbus " +
-				"a second connection, and that the leader runs 0.4.0 or later",
+			Next: "if this lasts, check that the source is not shutting down, and that it allows the account of " +
+				"kingbus a second connection",
 		}
 	}
 	return Writes{Code: WritesFree, Text: "kingbus receives the binlog, and sees nothing that blocks commits"}

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// Condition is what the leader knows about the source's service to applications. A leader before 0.4.0
-// reports none.
+// Condition is what the leader knows about the source's service to applications.
 type Condition struct {
 	// Seen means that the last query for the source's variables on the present link has succeeded.
 	Seen bool `json:"seen,omitempty"`

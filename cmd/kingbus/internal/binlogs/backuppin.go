@@ -15,9 +15,7 @@ func backupPinCommand(p cli.Process) *cobra.Command {
 	return pinning(p, &cobra.Command{
 		Use: "pin ID", Short: "Keep a backup until it is unpinned",
 		Long: `Keep a backup, whatever the retention says. Its binlog still expires. After that, restore it
-with "kingbus restore into DIR --backup ID --to backup".
-
-Versions before 0.6.0 refuse an archive that has had a pin.`,
+with "kingbus restore into DIR --backup ID --to backup".`,
 		Example: "  kingbus backup pin 20261201T030000Z-k3x7q2",
 	}, func(ctx context.Context, s *backups.Store, id string) (string, error) {
 		return fmt.Sprintf("%s stays until `kingbus backup unpin %[1]s`. Its binlog still expires", id), s.Pin(ctx, id)

@@ -31,8 +31,7 @@ for a minute. Then it cuts off the writes, and tries once more.
 If the server stays the source, kingbus ends the sessions of its applications, and it refuses
 writes. A server that is about to stop becomes the source only if you name it in a failover.
 If applications cannot log in to the replica, automatic failover waits for the source. These
-effects last until the server restarts, or for five minutes. Before an upgrade from 0.6.0
-is finished, writes can resume sooner.
+effects last until the server restarts, or for five minutes.
 
 With --unit, the command needs no node to end the sessions. It then logs in at the socket, as
 root or with /root/.my.cnf. If the sessions do not end, it kills the server, unless that is read-only.`,
