@@ -182,6 +182,10 @@ func TestBackupDryRun(t *testing.T) {
 		}
 	}
 	args := []string{"backup", "create", "--dry-run", "--from-dir", dir, "--mysqld", filepath.Join(dir, "mariadbd")}
+	if r := call(t, nil, args...); r.code != cli.ExitFailed || !strings.Contains(r.stderr, "add --confirm-clone") {
+		t.Errorf("with a server that does not show its options: %+v", r)
+	}
+	args = append(args, "--confirm-clone")
 	r := call(t, nil, args...)
 	if r.code != 0 || !strings.Contains(r.stdout, ": binlog.000001, binlog.index, key.pem\n") {
 		t.Errorf("%+v", r)

@@ -29,6 +29,8 @@ type CreateConfig struct {
 	// FromDir is a copy of a data directory, which is changed. Options are the variables that it needs.
 	FromDir string
 	Options map[string]string
+	// Confirmed allows a FromDir that is, or may be, the data directory of this machine's server.
+	Confirmed bool
 	// Mysqld, RunAs and WorkDir are the flags for the scratch server.
 	Mysqld, RunAs, WorkDir string
 	// Room may be nil.

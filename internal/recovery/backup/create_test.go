@@ -53,6 +53,10 @@ func TestServersDirectory(t *testing.T) {
 		c.FromDir = dir
 		wantError(t, c.takeDirectory(t.Context()), want)
 	}
+	c.FromDir, c.Confirmed = live, true
+	wantError(t, c.takeDirectory(t.Context()), "is no data directory")
+	c.Confirmed, c.copy.Server.Program.Path = false, filepath.Join(t.TempDir(), "missing")
+	wantError(t, c.takeDirectory(t.Context()), "it is unknown whether")
 }
 
 // TestJudgeGTIDs: the command waits only for transactions that the archive can still get.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"kingbus/internal/mysql/service"
 	"kingbus/internal/recovery/backup/datacopy"
 	"kingbus/internal/recovery/backup/scratch"
 )
@@ -40,10 +39,10 @@ func (c CreateConfig) judgeDirectory(
 	if err != nil {
 		return "", f, fmt.Errorf("--from-dir: %w", err)
 	}
-	servers, _ := service.Installed(ctx, "", program.Path) // it returns those whose options are known
-	if slices.ContainsFunc(servers, func(o *service.Options) bool { return scratch.NamesDir(o.Get("datadir"), dir) }) {
-		return "", f, fmt.Errorf("%s is the data directory of this machine's server, and would lose its binlog and "+
-			"its channels. Name a copy at another path, or use --from", c.FromDir)
+	if !c.Confirmed {
+		if err := datacopy.RefuseMachines(ctx, dir, "", program); err != nil {
+			return "", f, err
+		}
 	}
 	if f, err = datacopy.ReadFiles(dir); err != nil {
 		return "", f, err

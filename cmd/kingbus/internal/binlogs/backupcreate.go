@@ -149,6 +149,8 @@ func (r *backupCreation) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&r.cfg.FromDir, "from-dir", "",
 		"`DIR` with a prepared copy or a snapshot, instead of --from. The command changes its files, and removes "+
 			"its binlog, certificates and replication channels")
+	flags.BoolVar(&r.cfg.Confirmed, "confirm-clone", false, "with --from-dir: DIR is a copy, although it is or may be "+
+		"the data directory of this machine's server")
 	flags.StringArrayVar(&r.options, "variable", nil,
 		"with --from-dir: `NAME=VALUE` of the original that affects the stored data, such as "+
 			"lower_case_table_names=1 or sync_binlog=1. The archive has those of managed servers")
@@ -216,6 +218,8 @@ func (r *backupCreation) setUp() (err error) {
 		return cli.UsageError("give either --from SERVER or --from-dir DIR")
 	case cfg.FromDir == "" && len(r.options) > 0:
 		return cli.UsageError("--variable is only for --from-dir: the server shows its own variables")
+	case cfg.FromDir == "" && cfg.Confirmed:
+		return cli.UsageError("--confirm-clone is only for --from-dir")
 	case cfg.History < 0 || cfg.Wait < 0:
 		return cli.UsageError("--history and --wait cannot be negative")
 	}

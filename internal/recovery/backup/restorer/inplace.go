@@ -346,7 +346,9 @@ func (j *restoreJob) judgeClone(ctx context.Context, into *Into) (err error) {
 	if j.owner, err = scratch.FindOwner(j.RunAs, j.Dir); err != nil {
 		return err
 	}
+	unit := ""
 	if into != nil {
+		unit = into.Unit
 		server := findTargetServer(ctx, *into, j.program, j.from.Status())
 		doubts := sync.OnceValue(func() []string { return f.FulltextDoubts(j.Dir) }) // before the files move
 		j.accept = func(p *Plan) error {
@@ -355,7 +357,7 @@ func (j *restoreJob) judgeClone(ctx context.Context, into *Into) (err error) {
 		}
 	}
 	if !j.Clone.Confirmed {
-		if err := refuseMachines(ctx, j.Dir, into, j.program); err != nil {
+		if err := datacopy.RefuseMachines(ctx, j.Dir, unit, j.program); err != nil {
 			return err
 		}
 	}

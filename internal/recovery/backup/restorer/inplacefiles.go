@@ -19,7 +19,6 @@ import (
 	"kingbus/internal/recovery/backup/datacopy"
 	"kingbus/internal/recovery/backup/pages"
 	"kingbus/internal/recovery/backup/scratch"
-	"kingbus/internal/storage/stream"
 )
 
 // During a restore in place, the target has the guards and cloneDir.
@@ -28,24 +27,6 @@ const (
 	cloneData = "data" // the files of the clone
 	cloneOld  = "old"  // its logs and datacopy.MachineFiles
 )
-
-// refuseMachines refuses the directory of any server of this machine, and all directories while one of them is
-// unknown. into may be nil.
-func refuseMachines(ctx context.Context, dir string, into *Into, p scratch.Program) error {
-	s := findTargetServer(ctx, Into{Dir: dir}, p, stream.Status{})
-	if !s.configured() && s.unknown == nil && into != nil && into.Unit != "" { // it can have any name
-		s = findTargetServer(ctx, *into, p, stream.Status{})
-	}
-	switch {
-	case s.configured():
-		return fmt.Errorf("%s is the data directory of this machine's server, which may have the last copy of some "+
-			"commits. Name a clone at another path. If you have mounted a clone there, add --confirm-clone", dir)
-	case s.unknown != nil:
-		return fmt.Errorf("it is unknown whether %s is the data directory of this machine's server. If it is a clone, "+
-			"add --confirm-clone: %w", dir, s.unknown)
-	}
-	return nil
-}
 
 func errEncryptedClone(what string) error {
 	return fmt.Errorf("the clone has encrypted data (%s), whose keys a restore in place cannot get. Restore a "+

@@ -12,6 +12,7 @@ import (
 
 	"kingbus/internal/mysql/optionfile"
 	"kingbus/internal/mysql/service"
+	"kingbus/internal/recovery/backup/datacopy"
 	"kingbus/internal/recovery/backup/scratch"
 	"kingbus/internal/storage/stream"
 	"kingbus/test/kit/child"
@@ -90,13 +91,13 @@ esac
 		s := findTargetServer(t.Context(), Into{Dir: into[0], Unit: into[1]}, program, stream.Status{})
 		wantError(t, s.accept(&Plan{}), want)
 	}
-	wantError(t, refuseMachines(t.Context(), logs, nil, program), "names neither mysqld nor mariadbd")
+	wantError(t, datacopy.RefuseMachines(t.Context(), logs, "", program), "names neither mysqld nor mariadbd")
 	t.Setenv("OTHER", bin+"/mysqld")
 	for clone, want := range map[string]string{dir: "last copy", "/var/lib/mariadb": "last copy", logs: ""} {
-		wantError(t, refuseMachines(t.Context(), clone, nil, program), want)
+		wantError(t, datacopy.RefuseMachines(t.Context(), clone, "", program), want)
 	}
 	t.Setenv("OTHER", "/nonexistent/mysqld")
-	wantError(t, refuseMachines(t.Context(), logs, nil, program), "it is unknown whether")
+	wantError(t, datacopy.RefuseMachines(t.Context(), logs, "", program), "it is unknown whether")
 }
 
 func TestTargetServer(t *testing.T) {
