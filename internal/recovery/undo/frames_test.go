@@ -38,7 +38,8 @@ func TestFrames(t *testing.T) {
 			files[i] = w.Change(data, "busy", binlog.TypeWriteRows, make([]byte, (3-i)<<15))
 		}
 		plain, framed := &scantest.Binlog{Files: files}, &scantest.Binlog{Files: files, Frame: 1}
-		got, want := planOfDeletes(t, framed), planOfDeletes(t, plain)
+		req := Request{Filter: search.Filter{Tables: []string{"rare,other"}, Kinds: []string{"delete"}}, DryRun: true}
+		got, want := planOf(t, framed, req), planOf(t, plain, req)
 		if got != want || framed.Read > plain.Read/10 {
 			t.Errorf("%s: %d of %d bytes were read:\n%s\nwant\n%s", later, framed.Read, plain.Read, got, want)
 		}
@@ -49,8 +50,8 @@ func TestFrames(t *testing.T) {
 	}
 }
 
-// planOfDeletes returns the plan or the error of an undo.
-func planOfDeletes(t *testing.T, b *scantest.Binlog) string {
+// planOf returns the plan or the error of an undo.
+func planOf(t *testing.T, b *scantest.Binlog, req Request) string {
 	s := &search.Searcher{Binlog: b, Memory: budget.New(1 << 30)}
 	u := Undoer{Search: s, Dir: t.TempDir(), Room: func() error { return nil }}
 	u.Define = func(_ context.Context, _ Account, database, name string) (*schema.Table, error) {
@@ -61,7 +62,6 @@ func planOfDeletes(t *testing.T, b *scantest.Binlog) string {
 		}, nil
 	}
 	var out strings.Builder
-	req := Request{Filter: search.Filter{Tables: []string{"rare,other"}, Kinds: []string{"delete"}}, DryRun: true}
 	err := u.Run(t.Context(), req, func(l Line) error {
 		if l.Progress != nil {
 			return nil
