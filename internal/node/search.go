@@ -20,7 +20,10 @@ const (
 )
 
 func (n *Node) searcher() *search.Searcher {
-	return &search.Searcher{Binlog: n.binlog, Define: n.define, Spell: n.spell, CatchUp: n.catchUp, Memory: n.memory}
+	return &search.Searcher{
+		Binlog: n.binlog, Define: n.define, Spell: n.spell, ForeignKeys: n.foreignKeys, CatchUp: n.catchUp,
+		Memory: n.memory,
+	}
 }
 
 // define implements search.Searcher.Define.
@@ -43,6 +46,17 @@ func (n *Node) spell(ctx context.Context, name string) (names []lexer.TableName,
 		return err
 	})
 	return names, err
+}
+
+// foreignKeys implements search.Searcher.ForeignKeys.
+func (n *Node) foreignKeys(ctx context.Context) (keys []schema.ForeignKey, err error) {
+	ctx, cancel := context.WithTimeout(ctx, defineTime)
+	defer cancel()
+	err = n.logins.OnTables(ctx, func(q instance.Querier) error {
+		keys, err = schema.ForeignKeys(ctx, q)
+		return err
+	})
+	return keys, err
 }
 
 // catchUp implements search.Searcher.CatchUp.

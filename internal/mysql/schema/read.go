@@ -45,6 +45,24 @@ func Spellings(ctx context.Context, q instance.Querier, name string) (names []le
 	return names, r.err
 }
 
+// ForeignKeys returns all foreign keys that the account sees. MariaDB opens all of its tables to find them.
+func ForeignKeys(ctx context.Context, q instance.Querier) ([]ForeignKey, error) {
+	r := reader{ctx: ctx, q: q, scans: &scans{rules: map[[2]string][]row{}}}
+	usage := r.query("SELECT * FROM information_schema.KEY_COLUMN_USAGE WHERE REFERENCED_TABLE_NAME IS NOT NULL " +
+		"ORDER BY " + usageOrder)
+	if len(usage) == 0 {
+		return nil, r.err
+	}
+	for _, m := range usage { // hidden rules must not cause a query for each table
+		r.scans.rules[[2]string{m["TABLE_SCHEMA"], m["TABLE_NAME"]}] = nil
+	}
+	for _, m := range r.query("SELECT * FROM information_schema.REFERENTIAL_CONSTRAINTS") {
+		child := [2]string{m["CONSTRAINT_SCHEMA"], m["TABLE_NAME"]}
+		r.scans.rules[child] = append(r.scans.rules[child], m)
+	}
+	return r.foreignKeys(usage), r.err
+}
+
 // reader reads one definition. After the first error, its queries return no rows.
 type reader struct {
 	ctx      context.Context

@@ -75,6 +75,12 @@ func TestRead(t *testing.T) {
 			}
 			whole.Server = Server{}
 			checkDefinition(t, whole)
+			keys, failed := ForeignKeys(t.Context(), c)
+			for _, want := range slices.Concat(whole.Parents, whole.Children) {
+				if !slices.ContainsFunc(keys, func(k ForeignKey) bool { return reflect.DeepEqual(k, want) }) {
+					t.Errorf("all keys are %+v, %v, without %+v", keys, failed, want)
+				}
+			}
 			if got := read(
 				t,
 				c,

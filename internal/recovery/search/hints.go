@@ -102,9 +102,12 @@ func (r *run) explanations() (list []Note) {
 		} else if explains {
 			list = append(list, r.unknownTable(p, names, seen, absent)...)
 		}
-		if mayCascade && (p.literal.Table != "" || r.summary.Matches == 0) {
+		if mayCascade && (p.literal.Table != "" || r.ForeignKeys == nil && r.summary.Matches == 0) {
 			list = append(list, r.cascades(names)...)
 		}
+	}
+	if mayCascade && !slices.ContainsFunc(list, func(n Note) bool { return n.Code == NoteCascade && n.Incomplete }) {
+		list = append(list, r.cascadeFromParents(seen)...)
 	}
 	return list
 }
@@ -251,20 +254,26 @@ func (r *run) cascades(names []lexer.TableName) (list []Note) {
 		}
 		for _, k := range d.table.Parents {
 			if cause := r.cascadeCause(k); cause != "" {
-				list = append(list, Note{NoteCascade, fmt.Sprintf("%s. That may cascade to %s through the "+
-					"foreign key %s, and the binlog lacks such changes", cause, n, k.Name), true})
+				list = append(list, cascadeNote(cause, n, k.Name))
 			}
 		}
 	}
 	return append(list, unknown...)
 }
 
+func cascadeNote(cause string, child lexer.TableName, key string) Note {
+	return Note{NoteCascade, fmt.Sprintf("%s. That may cascade to %s through the foreign key %s, and the binlog "+
+		"lacks such changes", cause, child, key), true}
+}
+
+// acts reports whether the rule of a foreign key may change the child.
+func acts(rule string) bool { return rule != "RESTRICT" && rule != "NO ACTION" }
+
 // cascadeCause describes a change in the range that a foreign key may have passed on, or returns "".
 func (r *run) cascadeCause(k schema.ForeignKey) string {
 	parent := func(k schema.ForeignKey) lexer.TableName {
 		return k.Parent()
 	}
-	acts := func(rule string) bool { return rule != "RESTRICT" && rule != "NO ACTION" }
 	deletes := func(rule string) bool { return rule == "CASCADE" || rule == "" } // "" is hidden from the account
 	var chain []lexer.TableName
 	if deletes(k.OnDelete) && r.hasKind(scan.Delete) ||
@@ -313,8 +322,9 @@ func (r *run) changeOf(table lexer.TableName, column string) (m *Match, known bo
 	defer again.memory.close()
 	again.req = Request{Limit: 1, TimeLimit: r.req.TimeLimit, Filter: Filter{
 		Tables: []string{table.Quoted()}, Kinds: []string{string(scan.Update)},
-		Where: []string{lexer.QuoteName(column) + " " + string(opChanged)},
+		Where: []string{lexer.QuoteName(column) + " " + string(opChanged)}, Connections: r.req.Connections,
 	}}
+	again.named, _ = parseNamed(r.req.GTIDs) // Run has checked them
 	again.status, again.abandoned.List = r.status, r.status.Histories
 	again.setRange(scan.Range{From: r.summary.From, To: r.summary.To})
 	var err error

@@ -53,6 +53,8 @@ type Searcher struct {
 	Define func(ctx context.Context, schema, table string) (*schema.Table, error)
 	// Spell returns the tables at the source that have a name in any letter case. Optional.
 	Spell func(ctx context.Context, table string) ([]lexer.TableName, error)
+	// ForeignKeys returns all foreign keys at the source. Optional.
+	ForeignKeys func(ctx context.Context) ([]schema.ForeignKey, error)
 	// CatchUp waits a short time until Binlog has all transactions that the source has committed. Its
 	// error wraps ErrBehind if some are known to be missing. Optional.
 	CatchUp func(ctx context.Context) error

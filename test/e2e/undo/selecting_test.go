@@ -92,6 +92,9 @@ func (s *site) testConditions(t *testing.T) {
 		if e.logsCascades() {
 			code = 0
 		}
+		e.deletes(code, "it*")
+		e.deletes(code, "*", "--rows", "1")
+		e.deletes(0, "*") // it lists the parent's transaction
 		r := e.deletes(code, "items")
 		names(e.T, r, "TRUNCATE in "+mistake[1].gtid)
 		if strings.Contains(r.output, mistake[0].gtid+" has deleted rows of") == e.logsCascades() {

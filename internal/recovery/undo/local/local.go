@@ -107,6 +107,9 @@ func Open(ctx context.Context, cfg Config) (_ *undo.Undoer, err error) {
 	if cfg.Node == nil {
 		s.Spell = b.spell
 	}
+	if cfg.Node == nil && cfg.Server != nil {
+		s.ForeignKeys = b.foreignKeys
+	}
 	return &undo.Undoer{
 		Search: s, Define: b.define, Dir: os.TempDir(), Room: room, Origin: origin, SearchCommand: cfg.SearchCommand,
 	}, nil
@@ -128,6 +131,15 @@ func (b *opened) spell(ctx context.Context, name string) (names []lexer.TableNam
 		return err
 	})
 	return names, err
+}
+
+// foreignKeys implements search.Searcher.ForeignKeys.
+func (b *opened) foreignKeys(ctx context.Context) (keys []schema.ForeignKey, err error) {
+	err = b.onServer(ctx, func(c *wire.Client) error {
+		keys, err = schema.ForeignKeys(ctx, c)
+		return err
+	})
+	return keys, err
 }
 
 func (b *opened) openSeries(ctx context.Context) (err error) {
