@@ -34,8 +34,8 @@ func settingsError(err error) error { return &kindError{ErrSettings, err} }
 
 // refusal marks err as ErrRefused if the cluster does not accept this node.
 func refusal(err error) (refused error, ok bool) {
-	ok = errors.Is(err, cluster.ErrRemoved) || errors.Is(err, cluster.ErrFormat) || errors.Is(err, segment.ErrVersion) ||
-		errors.Is(err, cluster.ErrOldMember)
+	ok = errors.Is(err, cluster.ErrRemoved) || errors.Is(err, cluster.ErrFormat) ||
+		errors.Is(err, segment.ErrVersion) || errors.Is(err, cluster.ErrOldMember)
 	return &kindError{ErrRefused, err}, ok
 }
 

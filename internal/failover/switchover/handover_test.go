@@ -101,7 +101,6 @@ func TestFailedHandOver(t *testing.T) {
 		"about to stop": func(s *stopScene) { s.stop("db2") },
 		"no majority":   func(s *stopScene) { s.leader = func() error { return errors.New("no leader") } },
 		"cancelled":     func(s *stopScene) { s.leader = func() error { return nil } },
-		"upgrade":       func(s *stopScene) { s.status.Node.Format-- },
 		"promote": func(s *stopScene) {
 			s.two.refuse = func(sql string) *wire.Error {
 				if strings.HasPrefix(sql, "STOP REPLICA") {
@@ -117,12 +116,7 @@ func TestFailedHandOver(t *testing.T) {
 			if got := s.stop("db1"); !got.SessionsEnded || got.To != "" || !strings.Contains(got.Reason, reason) {
 				t.Errorf("got %+v", got)
 			}
-			now := s.r.fleet.Now()
-			if reason != "upgrade" {
-				s.r.upkeep.reopenSource(t.Context(), now.Revision)
-			} else if now.Values[roster.StoppingPrefix+"db1"] != nil {
-				t.Error("a mixed cluster has stored the stop")
-			}
+			s.r.upkeep.reopenSource(t.Context(), s.r.fleet.Now().Revision)
 			if !s.one.readOnly || !s.one.semiSync || !s.two.readOnly {
 				t.Errorf("db1 has %+v, and db2 %+v", s.one.settings, s.two.settings)
 			}

@@ -66,8 +66,6 @@ type Passwords struct {
 	ReadsFrom string `json:"reads_from,omitempty"`
 	// Encrypted means that the node encrypts its data, so commands write no password into a file there.
 	Encrypted bool `json:"encrypted,omitempty"`
-	// Obstacle is why the cluster cannot rotate a password.
-	Obstacle string `json:"obstacle,omitempty"`
 }
 
 // The stages of a rotation, in their order.

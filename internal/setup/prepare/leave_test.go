@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 )
@@ -46,19 +45,19 @@ func TestLeavePartial(t *testing.T) {
 // TestLeaveEnd: the archive ends on purpose only if kingbus can have all transactions of the source.
 func TestLeaveEnd(t *testing.T) {
 	all, _ := gtid.ParseSet("3e11fa47-71ca-11e1-9e33-c80aa9429562:1-9")
-	const now, stop, final = formats.Newest, "stop following db1", "wait until the archive"
+	const stop, final = "stop following db1", "wait until the archive"
 	for name, tc := range map[string]struct {
 		view  View
 		steps []string
 		warns bool
 	}{
-		"connected":   {View{Archive: true, Format: now, Connected: true}, []string{stop + ", and", final}, false},
-		"stopped":     {View{Archive: true, Format: now, Stopped: true, Executed: all}, []string{stop, final}, false},
-		"cut short":   {View{Archive: true, Format: now, Stopped: true}, nil, true},
-		"no link":     {View{Archive: true, Format: now}, []string{stop}, true},
-		"no archive":  {View{Format: now, Connected: true}, []string{stop}, false},
-		"interrupted": {View{Archive: true, Format: now, Stopped: true, Left: true}, []string{final}, false},
-		"done":        {View{Archive: true, Format: now, Stopped: true, Left: true, ArchiveFinal: true}, nil, false},
+		"connected":   {View{Archive: true, Connected: true}, []string{stop + ", and", final}, false},
+		"stopped":     {View{Archive: true, Stopped: true, Executed: all}, []string{stop, final}, false},
+		"cut short":   {View{Archive: true, Stopped: true}, nil, true},
+		"no link":     {View{Archive: true}, []string{stop}, true},
+		"no archive":  {View{Connected: true}, []string{stop}, false},
+		"interrupted": {View{Archive: true, Stopped: true, Left: true}, []string{final}, false},
+		"done":        {View{Archive: true, Stopped: true, Left: true, ArchiveFinal: true}, nil, false},
 	} {
 		source := new(server)
 		source.Name, source.Executed = "db1", all

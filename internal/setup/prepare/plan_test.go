@@ -10,7 +10,6 @@ import (
 
 	"go.uber.org/goleak"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
@@ -230,7 +229,6 @@ func TestMariaStart(t *testing.T) {
 	}{
 		"a new server":      {func(*Plan, *server) {}, true, ""},
 		"no restart is due": {func(p *Plan, _ *server) { p.Left = nil }, false, "skip_slave_start = ON"},
-		"a mixed cluster":   {func(p *Plan, _ *server) { p.view.Format-- }, false, "first finish the upgrade"},
 		"failover=follow":   {func(p *Plan, _ *server) { p.view.LeavesAlone = true }, false, ""},
 		"--follow-only":     {func(p *Plan, _ *server) { p.opts.FollowOnly = true }, false, ""},
 		"own statements":    {func(_ *Plan, s *server) { s.Variables["init_slave"] = "DO 1" }, false, "your own"},
@@ -240,7 +238,7 @@ func TestMariaStart(t *testing.T) {
 	} {
 		p := pair()
 		s := p.servers[1]
-		s.Version, s.Channel, p.view.Format = "11.8.9-MariaDB", nil, formats.Newest
+		s.Version, s.Channel = "11.8.9-MariaDB", nil
 		p.Left = []Left{{health.Finding{Server: s.Name}, true}}
 		tc.change(p, s)
 		p.planMariaStart(s)

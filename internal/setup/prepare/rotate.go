@@ -65,8 +65,8 @@ type rotation struct {
 // NewRotation returns the plan that changes the passwords of kingbus's accounts. It changes nothing.
 func NewRotation(ctx context.Context, o RotateOptions) (*Plan, error) {
 	all, err := o.Cluster.Passwords(ctx)
-	if err != nil || all.Obstacle != "" {
-		return nil, cmp.Or(err, errors.New(all.Obstacle))
+	if err != nil {
+		return nil, err
 	}
 	if all.Encrypted { // only backups need a file
 		o.Files = map[string]string{o.Backup: o.Files[o.Backup]}
