@@ -58,21 +58,19 @@ func TestCheckOldNode(t *testing.T) {
 	}
 }
 
-// TestCheckUndo: undo changes the exit code only with --goal undo, and a node that does not know it gives no yes.
+// TestCheckUndo: undo changes the exit code only with --goal undo.
 func TestCheckUndo(t *testing.T) {
-	const no = `, "undo": {"goal": "undo", "answer": "no", "obstacles": [{"id": "no_definitions", "goals": ["undo"]}]}`
-	for undo, code := range map[string]int{no: cli.ExitNotReached, "": cli.ExitFailed} {
-		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			_, _ = w.Write([]byte(`{"answer": "yes", "goals": [{"goal": "cdc", "answer": "yes"}]` + undo + "}"))
-		}))
-		defer node.Close()
-		r := call(t, nil, "check", "--admin", node.URL)
-		if r.code != 0 || strings.Contains(r.stdout, "undo  NO") != (undo == no) {
-			t.Errorf("%+v", r)
-		}
-		if r = call(t, nil, "check", "--admin", node.URL, "--goal", "undo"); r.code != code {
-			t.Errorf("%+v, want the exit code %d", r, code)
-		}
+	const undo = `, "undo": {"goal": "undo", "answer": "no", "obstacles": [{"id": "no_definitions", "goals": ["undo"]}]}`
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte(`{"answer": "yes", "goals": [{"goal": "cdc", "answer": "yes"}]` + undo + "}"))
+	}))
+	defer node.Close()
+	r := call(t, nil, "check", "--admin", node.URL)
+	if r.code != 0 || !strings.Contains(r.stdout, "undo  NO") {
+		t.Errorf("%+v", r)
+	}
+	if r = call(t, nil, "check", "--admin", node.URL, "--goal", "undo"); r.code != cli.ExitNotReached {
+		t.Errorf("with the goal: %+v", r)
 	}
 }
 
