@@ -37,7 +37,7 @@ func TestPreinstall(t *testing.T) {
 			t.Fatal(err)
 		}
 		env := []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "KINGBUS_PREFIX=" + dir}
-		out, err := command(t, env, "sh", "preinstall.sh", tc.call)
+		out, err := command(t, env, "sh", "packaging/preinstall.sh", tc.call)
 		if (err != nil) != tc.refused || strings.Contains(out, "kingbus upgrade finish") != tc.refused {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
