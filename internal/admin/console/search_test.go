@@ -323,7 +323,8 @@ func TestSearchAroundLinks(t *testing.T) {
 		}
 	}
 	links := all(regexp.MustCompile(`href="(/console/search\?[^"]*)"`), page)
-	if len(links) != 4 || links[0] != links[2] || strings.Contains(page, "--connection") || strings.Contains(page, "--pause") {
+	if len(links) != 4 || links[0] != links[2] || strings.Contains(page, "--connection") ||
+		strings.Contains(page, "--pause") {
 		t.Fatalf("the page has the links %q, or flags:\n%s", links, page)
 	}
 	links = links[1:] // the list of the transactions is the search for their span

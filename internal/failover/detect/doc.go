@@ -7,22 +7,24 @@
 // No variable holds the state. Reach.Run derives it at each look, from the link, the reports of the voters and the
 // roster. So a new leader needs nothing from the former one.
 //
-//		linked ──▶ asking ──▶ lost ──▶ switching
-//		             │        │  ▲
-//		             ▼        ▼  │
-//		           moving     held
+//	linked ──▶ asking ──▶ lost ──▶ switching
+//	             │        │  ▲
+//	             ▼        ▼  │
+//	           moving     held
 //
-//	  - Linked: the leader has heard from the source within fleet.MaxSilence. No other node checks the source. A sign of
-//	    life on the link leads back here from asking, lost and held.
-//	  - Asking: the source has been silent for that long, or has closed the link. All voters check whether they could
-//	    follow it (Reach.lostLink). Unless kingbus_failover is auto, no failover follows.
-//	  - Moving: the leader cannot follow the source, but another voter can, and gets the leadership
-//	    (Reach.seekSuccessor).
-//	  - Lost: a majority of the voters has no sign of life from the source (Evidence.Lost).
-//	  - Held: the source is lost, but no failover begins (Reach.considerFailover). Its process still runs
-//	    (Monitor.Alive), the last switch is too recent (MayFailOver), the verdict objects (Monitor.Objection), or
-//	    kingbus_failover_delay has not passed.
-//	  - Switching: the roster has the beginning of a failover. Package switchover carries it out.
+// Each state has its condition:
+//
+//   - Linked: the leader has heard from the source within fleet.MaxSilence. No other node checks the source. A sign of
+//     life on the link leads back here from asking, lost and held.
+//   - Asking: the source has been silent for that long, or has closed the link. All voters check whether they could
+//     follow it (Reach.lostLink). Unless kingbus_failover is auto, no failover follows.
+//   - Moving: the leader cannot follow the source, but another voter can, and gets the leadership
+//     (Reach.seekSuccessor).
+//   - Lost: a majority of the voters has no sign of life from the source (Evidence.Lost).
+//   - Held: the source is lost, but no failover begins (Reach.considerFailover). Its process still runs
+//     (Monitor.Alive), the last switch is too recent (MayFailOver), the verdict objects (Monitor.Objection), or
+//     kingbus_failover_delay has not passed.
+//   - Switching: the roster has the beginning of a failover. Package switchover carries it out.
 //
 // Two states of a source that still replies also lead to switching, unless MayFailOver or the verdict objects:
 //

@@ -84,7 +84,9 @@ func TestWrongKey(t *testing.T) {
 		"another one accepted": {Key: new(third.Key())}, "forgotten": {Key: new("")},
 	} {
 		trust := trustFor(wire.TLSPinned, "")
-		login := func(id certtest.Identity) { _ = shows(t, trust, "db1", dialer.Target{Purpose: dialer.Read}, id.Chain) }
+		login := func(id certtest.Identity) {
+			_ = shows(t, trust, "db1", dialer.Target{Purpose: dialer.Read}, id.Chain)
+		}
 		login(right)
 		login(wrong)
 		if !trust.WrongKey("db1:1") || trust.WrongKey("r1:1") {

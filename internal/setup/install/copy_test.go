@@ -250,7 +250,10 @@ func TestTuning(t *testing.T) {
 	for name, dir := range map[string]string{"Debian": "", "Red Hat": "my.cnf.d/"} {
 		s := newSite(t, name)
 		if dir != "" {
-			s.write(dir+mainFile, optionText([]string{connectErrors, "slave_parallel_threads = 8 # edited", durable[2]}))
+			s.write(
+				dir+mainFile,
+				optionText([]string{connectErrors, "slave_parallel_threads = 8 # edited", durable[2]}),
+			)
 		}
 		_, err := s.install("")
 		s.must(err)

@@ -343,7 +343,9 @@ func (x *planned) longRead() {
 	result := x.begin(n, "skip-verify", "/* a report */ SELECT SLEEP(600)")
 	x.awaitRunning(1)
 	x.switchOver(n)
-	<-result
+	if <-result == nil {
+		x.t.Error("the report was not cut")
+	}
 	awaitEvents(x.t, n, "connections_cut", "1 connection of an application was cut at n1")
 }
 

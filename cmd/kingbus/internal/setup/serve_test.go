@@ -20,8 +20,8 @@ func TestCommandFlags(t *testing.T) {
 	for given, want := range map[string]string{
 		"--config /etc/kingbus/kingbus.yaml":              "",
 		"--config /etc/kingbus/shop.yaml --retain-age 1d": "--config /etc/kingbus/shop.yaml",
-		"--instance shop":                                 "--instance shop",
-		"--data-dir data --admin-listen 127.0.0.1:1":      "--admin-listen 127.0.0.1:1 --data-dir " + dir + "/data",
+		"--instance shop": "--instance shop",
+		"--data-dir data --admin-listen 127.0.0.1:1": "--admin-listen 127.0.0.1:1 --data-dir " + dir + "/data",
 	} {
 		cmd := serveCommand(p)
 		cli.AddInstanceFlag(cmd, p)

@@ -200,7 +200,7 @@ func (d *Dump) Serve(ctx context.Context) Outcome {
 	}()
 	defer func() { // the watcher ends when the connection is closed
 		_ = d.client.Conn.Close()
-		<-d.watched
+		_ = <-d.watched
 		d.unobserve(d.server.cfg.Refusal() != nil)
 	}()
 
