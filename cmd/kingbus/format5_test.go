@@ -104,7 +104,8 @@ func openStored(t *testing.T, format int, names ...string) {
 					"--archive-identity-file", filepath.Join(dir, "archive.key"),
 				}
 				printed(t, os.Args[0], nil, append([]string{"archive", "verify"}, archive...)...)
-				args = append(args, archive...)
+				// Otherwise, the node removes the stored records of failed backups, because they are old by now.
+				args = append(append(args, archive...), "--backup-overdue", "20000d")
 			}
 			want := strings.Split(strings.TrimRight(string(read(t, filepath.Join(dir, "expected.txt"))), "\n"), "\n")
 			if len(want) < 15 {
