@@ -98,6 +98,8 @@ func invisible(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf
 func Password(text, name string) (password, warning string) {
 	password = strings.TrimRight(text, "\r\n")
 	switch {
+	case strings.ContainsRune(password, 0):
+		warning = "has NUL bytes, as UTF-16 without a byte order mark does"
 	case strings.ContainsAny(password, "\r\n"):
 		warning = "has more than one line. All lines count, also blank ones"
 	case strings.TrimFunc(password, invisible) != password:

@@ -51,6 +51,7 @@ func TestPassword(t *testing.T) {
 		{"s3cret\u200b", "s3cret\u200b", "invisible"},
 		{"s3cret\n \n", "s3cret\n ", "more than one line"},
 		{"\ns3cret\n", "\ns3cret", "more than one line"},
+		{"p\x00w\x00\n\x00", "p\x00w\x00\n\x00", "NUL bytes"},
 	} {
 		got, warning := Password(tc.text, "f")
 		if got != tc.want || (warning == "") != (tc.warning == "") || !strings.Contains(warning, tc.warning) ||

@@ -60,7 +60,7 @@ func TestPasswordFor(t *testing.T) {
 		{files{own: "[mysql]\npassword=pw"}, "ann", "localhost", "", ""},
 		{files{own: ann + "[mysqld]\nuser=mysql\n[mysqldump]\npassword=x"}, "ann", "localhost", "", "pw"},
 		{files{own: "\ufeff; x\r\n[Client] # y\r\n\tuser = 'ann' \r\npassword= pw\r\n"}, "ann", "localhost", "", "pw"},
-		{files{own: strings.Join(strings.Split(ann, ""), "\x00") + "\x00"}, "ann", "localhost", "", "pw"},
+		{files{own: "\xff\xfe" + strings.Join(strings.Split(ann, ""), "\x00") + "\x00"}, "ann", "::1", "", "pw"},
 		{files{"etc/my.cnf": ann, own: "[client]\nuser=bob"}, "bob", "localhost", "", ""},
 		{files{"etc/my.cnf": ann, own: "[client]\nhost=db1"}, "ann", "db1", "", ""},
 		{files{"etc/my.cnf": ann, own: "[client]\npassword"}, "ann", "localhost", "", ""},
