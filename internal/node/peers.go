@@ -75,6 +75,7 @@ func (n *Node) logLeader(last uint64) uint64 {
 // handOver transfers the leadership at a stop.
 func (n *Node) handOver(ctx context.Context) error {
 	n.uplink.AwaitOtherStandby(ctx)
+	n.arrivals.Flush(ctx)
 	// The other parts need time to stop, too. If the transfer takes longer, an election finds a
 	// new leader.
 	ctx, cancel := context.WithTimeout(ctx, min(2*n.cfg.Peers.Election, n.cfg.ShutdownTimeout/2))

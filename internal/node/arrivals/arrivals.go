@@ -28,6 +28,8 @@ const (
 	storeEvery = 5 * time.Second
 	// oldestReading is the age at which a reading of the source's clock no longer counts.
 	oldestReading = time.Minute
+	// flushTime limits how long Flush delays a stop.
+	flushTime = 500 * time.Millisecond
 )
 
 // Recorder keeps the late.List of the cluster.
@@ -36,6 +38,33 @@ type Recorder struct {
 	Binlog catalogue.Catalogue
 	// Link returns the status of this node's link to the source.
 	Link func() source.Status
+
+	flushes chan chan struct{} // each is closed once the settings have all that the leader has seen
+}
+
+// New returns a Recorder.
+func New(log *slog.Logger, binlog catalogue.Catalogue, link func() source.Status) Recorder {
+	return Recorder{log, binlog, link, make(chan chan struct{})}
+}
+
+// Flush stores at once how far this node has looked, if it leads. Otherwise, the next leader would find the
+// transactions of the last seconds late, and a restore to such a time would have a doubt.
+func (r Recorder) Flush(ctx context.Context) {
+	if r.Binlog.Cluster().Leading() == nil || !r.applies() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushTime)
+	defer cancel()
+	done := make(chan struct{})
+	for flushes := r.flushes; ; flushes = nil {
+		select {
+		case flushes <- done:
+		case <-done:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // Run records while this node leads a cluster that follows a MariaDB.
@@ -71,6 +100,7 @@ type term struct {
 func (r Recorder) lead(ctx context.Context) {
 	values := r.Binlog.Settings().Values
 	t := &term{Recorder: r, Watch: late.Watch{List: late.Parse(values)}, spans: values[formats.LateKey]}
+	var flushed chan struct{}
 	for t.stored = t.Read; ctx.Err() == nil && r.applies(); {
 		changed := r.Binlog.Changed()
 		if !t.look(ctx) {
@@ -79,8 +109,14 @@ func (r Recorder) lead(ctx context.Context) {
 		if err := t.store(ctx); err != nil {
 			r.Log.Debug("cannot record the late transactions", "error", err)
 		}
+		if flushed != nil {
+			close(flushed)
+			flushed = nil
+		}
 		select {
 		case <-ctx.Done():
+		case flushed = <-r.flushes:
+			t.storedAt = time.Time{}
 		case <-changed:
 		case <-time.After(notify.Next(lookEvery)):
 		}

@@ -25,18 +25,10 @@ func TestRestoreToTime(t *testing.T) { historytest.InBubble(t, testRestoreToTime
 func testRestoreToTime(t *testing.T) {
 	ctx, s := t.Context(), historytest.Empty(t)
 	clock := func() time.Time { return time.Now().Add(-2500 * time.Millisecond) }
-	link, err := s.StartLink(ctx, stream.Source{ServerID: 7, Version: binlogtest.MariaVersion})
-	must(t, err)
-	feed, err := streamtest.NewFeed(link)
-	must(t, err)
-	must(t, feed.Rotate(ctx, "binlog.000001"))
-	m := binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 7, Checksum: binlog.ChecksumCRC32}}
-	m.Time = uint32(clock().Unix())
-	must(t, feed.Append(ctx, m.Begin(make([]byte, stream.RunHeader), "binlog.000001")))
-
+	m, arrive := follow(t, s, clock())
 	var committed atomic.Int64
-	r := Recorder{Log: slog.New(slog.DiscardHandler), Binlog: catalogue.Catalogue{Stream: s}}
-	r.Link = func() source.Status { return status(clock(), committed.Load()) }
+	r := New(slog.New(slog.DiscardHandler), catalogue.Catalogue{Stream: s},
+		func() source.Status { return status(clock(), committed.Load()) })
 	lead := func() (stop func()) {
 		var running sync.WaitGroup
 		ctx, cancel := context.WithCancel(ctx)
@@ -53,9 +45,9 @@ func testRestoreToTime(t *testing.T) {
 		began := clock()
 		m.Time = uint32(began.Unix())
 		time.Sleep(takes)
-		g := gtid.GTID{SID: gtid.MariaSID(0, 7), GNO: committed.Add(1)}
+		n := committed.Add(1)
 		time.Sleep(delay)
-		must(t, feed.Append(ctx, m.Transaction(make([]byte, stream.RunHeader), g, 10)))
+		arrive(n)
 		time.Sleep(time.Second)
 		return began.Add((takes + delay) / 2).Truncate(time.Second)
 	}
@@ -75,7 +67,14 @@ func testRestoreToTime(t *testing.T) {
 	stop()
 	stop = lead()
 	write(0, 0)
+	beforeStop := clock().Truncate(time.Second).Add(time.Second)
+	m.Time = uint32(clock().Unix())
+	arrive(committed.Add(1)) // too soon after the last one to be stored by itself
+	time.Sleep(2 * time.Second)
+	r.Flush(ctx)
 	stop()
+	time.Sleep(5 * time.Second)
+	lead()()
 	unread := write(long, 0)
 	write(0, 0)
 
@@ -91,7 +90,8 @@ func testRestoreToTime(t *testing.T) {
 		"while the link was behind":   {behind, "0-7-5", true},
 		"between two leaders":         {leaderless, "0-7-6", true},
 		"a new leader, and no commit": {idle.Add(8 * time.Second), "0-7-6", false},
-		"after the last leader":       {unread, "0-7-8", true},
+		"after the last leader":       {unread, "0-7-9", true},
+		"just before a planned stop":  {beforeStop, "0-7-8", false},
 	} {
 		p := plan(t, r.Binlog, tc.to)
 		if p.Last.GTID != tc.last || (len(p.Doubts) > 0) != tc.doubt {
@@ -101,6 +101,23 @@ func testRestoreToTime(t *testing.T) {
 	place, err := r.Binlog.Find(ctx, stream.Target{Time: stream.At(slow)}) // as for a search and an undo
 	if err != nil || place.Executed.Count() != 2 {
 		t.Errorf("during a slow statement, Find returns %v, %v", place, err)
+	}
+}
+
+// follow begins the binlog of a MariaDB. arrive appends the transaction with a number, at the time of m.
+func follow(t *testing.T, s *stream.Stream, now time.Time) (m *binlogtest.Maria, arrive func(int64)) {
+	ctx := t.Context()
+	link, err := s.StartLink(ctx, stream.Source{ServerID: 7, Version: binlogtest.MariaVersion})
+	must(t, err)
+	feed, err := streamtest.NewFeed(link)
+	must(t, err)
+	must(t, feed.Rotate(ctx, "binlog.000001"))
+	m = &binlogtest.Maria{Writer: binlogtest.Writer{ServerID: 7, Checksum: binlog.ChecksumCRC32}}
+	m.Time = uint32(now.Unix())
+	must(t, feed.Append(ctx, m.Begin(make([]byte, stream.RunHeader), "binlog.000001")))
+	return m, func(n int64) {
+		g := gtid.GTID{SID: gtid.MariaSID(0, 7), GNO: n}
+		must(t, feed.Append(ctx, m.Transaction(make([]byte, stream.RunHeader), g, 10)))
 	}
 }
 
