@@ -60,7 +60,8 @@ func TestCheckOldNode(t *testing.T) {
 
 // TestCheckUndo: undo changes the exit code only with --goal undo.
 func TestCheckUndo(t *testing.T) {
-	const undo = `, "undo": {"goal": "undo", "answer": "no", "obstacles": [{"id": "no_definitions", "goals": ["undo"]}]}`
+	const undo = `, "undo": {"goal": "undo", "answer": "no", ` +
+		`"obstacles": [{"id": "no_definitions", "goals": ["undo"]}]}`
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write([]byte(`{"answer": "yes", "goals": [{"goal": "cdc", "answer": "yes"}]` + undo + "}"))
 	}))

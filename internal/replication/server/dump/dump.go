@@ -200,7 +200,8 @@ func (d *Dump) Serve(ctx context.Context) Outcome {
 	}()
 	defer func() { // the watcher ends when the connection is closed
 		_ = d.client.Conn.Close()
-		_ = <-d.watched
+		for range d.watched { // its result no longer matters
+		}
 		d.unobserve(d.server.cfg.Refusal() != nil)
 	}()
 
