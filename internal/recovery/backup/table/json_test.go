@@ -11,9 +11,6 @@ import (
 
 // documents lets the server judge the types in copied documents.
 func documents(p pair) {
-	if p.flavour.MariaDB() {
-		p.Skip("MariaDB stores JSON as text")
-	}
 	g := columntest.New(p.T, rand.New(rand.NewPCG(3, 4)), p.old)
 	values := []string{
 		"19.99", "19.99e0", "12345678901234567.89", "CAST(5 AS DECIMAL)", "5e0", "-0e0", "1e20", "1e0/3", "5",

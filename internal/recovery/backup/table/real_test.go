@@ -144,6 +144,9 @@ func TestRealServers(t *testing.T) {
 				"kept": keptTables, "logged": loggedZone, "old": oldTables, "stopwords": stopwords,
 				"sequences": sequences, "json": documents,
 			} {
+				if name == "json" && p.flavour.MariaDB() { // it stores JSON as text, which allTypes covers
+					continue
+				}
 				t.Run(name, func(t *testing.T) {
 					p.T = t
 					test(p)
