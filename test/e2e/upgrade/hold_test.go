@@ -62,8 +62,9 @@ func newHeldSite(t *testing.T) *heldSite {
 	rig.Execute(t, s.db1, "CREATE DATABASE d; CREATE TABLE d.t (id INT)")
 	defer rig.Supervise(t, s.db2)() // prepare copies db1 there
 	n := s.Nodes["n1"]
-	n.Insist(
-		append([]string{"server", "prepare", "db1=" + s.db1.Addr(), "db2=" + s.db2.Addr(), "--yes"}, s.login...)...)
+	// The kill of db1 can leave a commit there that nobody else has, so its account needs the privileges for a rewind.
+	prepare := []string{"server", "prepare", "db1=" + s.db1.Addr(), "db2=" + s.db2.Addr(), "--rewind", "--yes"}
+	n.Insist(append(prepare, s.login...)...)
 	n.Insist("config", "set", "failover=auto", "rejoin=rewind")
 	s.book = rig.NewBook(t)
 	var turn atomic.Int64
