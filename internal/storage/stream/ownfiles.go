@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -30,11 +31,29 @@ func (s *Stream) SkipFiles(ctx context.Context) error {
 	})
 }
 
+// skipLostFiles raises OwnFilesKey in a recovery from this node, whose log ends with the entry last. The lost nodes may
+// have begun later files, either after this node's last one, or from the lowest number on.
+func (s *state) skipLostFiles(last uint64) error {
+	end, _ := s.coordinates()
+	lowest := max(skipFrom(end.File), skipAfter(uint64(s.lowestOwnFile())))
+	change := meta.Change{
+		Revision: s.settings.Revision, Values: map[string]json.RawMessage{OwnFilesKey: meta.Encode(lowest)},
+	}
+	settings, err := s.settings.Apply(last, change)
+	if err != nil {
+		return fmt.Errorf("record the number of the next binlog file: %w", err)
+	}
+	s.settings = settings
+	return nil
+}
+
 // skipFrom returns the number that is SkippedFiles after that of a file.
 func skipFrom(file string) uint32 {
 	n, _ := strconv.ParseUint(file[strings.LastIndexByte(file, '.')+1:], 10, 32) // 0 if it has none
-	return uint32(min(n+SkippedFiles, math.MaxInt32))
+	return skipAfter(n)
 }
+
+func skipAfter(number uint64) uint32 { return uint32(min(number+SkippedFiles, math.MaxInt32)) }
 
 // lowestOwnFile returns Resume.OwnFiles. A new history skips names, too: clients may know them from the
 // old source or from the new one.

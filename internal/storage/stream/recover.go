@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
 
@@ -55,8 +56,9 @@ type Lost struct {
 
 // Recover turns the folder of a stopped node into a new cluster of one node, after the majority of
 // the old cluster was lost for good. All entries in the node's log count as committed. The new
-// cluster has a new id, so that no node of the old one can join it by accident. confirm receives
-// the plan before anything is changed. If it returns false, nothing changes, and done is false.
+// cluster has a new id, so that no node of the old one can join it by accident. It skips file names, as
+// OwnFilesKey explains. confirm receives the plan before anything is changed. If it returns false, nothing
+// changes, and done is false.
 func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) {
 	cfg.TailBytes = 1 // there are no readers
 	s := New(cfg)
@@ -64,7 +66,8 @@ func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) 
 	if err := cfg.FS.MkdirAll(s.indexDir()); err != nil {
 		return false, err
 	}
-	return cluster.Recover(
+	var failed error
+	done, err = cluster.Recover(
 		cluster.Config{
 			FS: cfg.FS, Dir: cfg.Dir, Machine: machine{s}, Log: cfg.Log, Peering: cfg.Cluster.Peering,
 			DataKey: cfg.Cluster.DataKey,
@@ -72,6 +75,9 @@ func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) 
 		func(p cluster.RecoverPlan) bool {
 			plan := RecoverPlan{RecoverPlan: p, Executed: s.state.executed.Clone()}
 			plan.Identity, plan.Settings = s.state.identity, s.state.settings
+			if failed = s.state.skipLostFiles(p.Last); failed != nil {
+				return false
+			}
 			if len(p.Damaged) > 0 {
 				plan.Lost = s.lostAfter(p.Keys, p.Last)
 			}
@@ -81,6 +87,7 @@ func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) 
 			return confirm(plan)
 		},
 	)
+	return done, errors.Join(failed, err)
 }
 
 // gaps reads the entries first…last, and returns the parts that cannot be read.

@@ -37,6 +37,29 @@ func TestRecover(t *testing.T) {
 	r.check()
 }
 
+// TestRecoverSkipsFiles: clients may have read later files from the lost nodes, so another source must not get their
+// names. The cluster of an earlier recovery may have used its own names, too.
+func TestRecoverSkipsFiles(t *testing.T) {
+	r := newRig(t, memfs.New(1))
+	r.start()
+	r.rotate()
+	r.transactions(2, 100)
+	r.wait()
+	for _, want := range []uint32{1 + SkippedFiles, 1 + 2*SkippedFiles} {
+		if err := r.s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		done, err := Recover(Config{FS: r.fs, Dir: r.cfg.Dir}, func(RecoverPlan) bool { return true })
+		if !done || err != nil {
+			t.Fatalf("%v, %v", done, err)
+		}
+		r.open()
+		if res := r.start(); res.OwnFiles != want || res.Renumbered {
+			t.Errorf("own files begin at %d, want %d; renumbered: %v", res.OwnFiles, want, res.Renumbered)
+		}
+	}
+}
+
 // TestRecoverWithoutWholeFile: the only node has one large binlog file, and the segment with the
 // beginning of the file is damaged. So nothing can be served. The recovered node must get the binlog
 // again from its source, under the same names.
