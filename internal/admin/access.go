@@ -171,7 +171,10 @@ func (s *Server) guarded(need api.Rights, next http.HandlerFunc) http.HandlerFun
 			return
 		}
 		if c.rights < need && !c.mayJoin(r) {
-			s.fail(w, fail(api.CodeForbidden, "this token or session may only read"))
+			if c.denial == nil || c.session {
+				c.denial = fail(api.CodeForbidden, "this token or session may only read")
+			}
+			s.fail(w, c.denial)
 			return
 		}
 		next(w, r)

@@ -104,6 +104,8 @@ type Config struct {
 	LocalToken func() string
 	// Tokens has the named tokens, and says whether Token and ReadToken are valid.
 	Tokens *token.Store
+	// CutOff reports that this node may have missed changes of Tokens. It is optional.
+	CutOff func() bool
 	// Joining is enroll.Store.Joining. It is optional.
 	Joining func(claim string) (node string)
 	// Audit may be nil.

@@ -24,7 +24,7 @@ type identity struct {
 	valid func() bool
 	// shared is true for a shared token.
 	shared bool
-	// denial says why a known token has no rights.
+	// denial says why a known token has no rights, or fewer than usual.
 	denial error
 	// joins is the node that `kingbus join` may add, and promote.
 	joins string
@@ -39,6 +39,11 @@ func (id identity) reading() identity {
 var errSharedOff = NewError(api.CodeUnauthorized, "this shared token is turned off",
 	"give a named token with --admin-token-file. Or run the command on a node, as root or as the user of kingbus, "+
 		"with the node's --config or --data-dir")
+
+var errCutOff = NewError(api.CodeNoLeader,
+	"this node has no leader, so it cannot know whether the token was revoked, and lets it only read",
+	"use another node. If the majority is lost, run the command on the node, as root or as the user of kingbus, "+
+		"and without a named token")
 
 // identify returns the identity that a token gives to a request.
 func (s *Server) identify(r *http.Request, secret string) identity {
@@ -83,6 +88,8 @@ func (s *Server) named(hash token.Hash) identity {
 			"get a new one from `kingbus token create`")
 	case t.ReadOnly:
 		id.rights = api.MayLook
+	case s.cfg.CutOff != nil && s.cfg.CutOff(): // the binlog of this node is from before any revocation
+		id.rights, id.denial = api.MayRead, errCutOff
 	default:
 		id.rights = api.MayChange
 	}

@@ -59,6 +59,7 @@ func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
 		ReadToken:   readToken.Value,
 		LocalToken:  n.localToken(),
 		Tokens:      token.NewStore(n.stream),
+		CutOff:      n.cutOff,
 		Joining:     enroll.NewStore(n.stream).Joining,
 		Audit:       n.audit,
 		Others:      n.consoles,

@@ -15,7 +15,7 @@ func (n *Node) newReads() *readproxy.Backend {
 		Address: n.readsAddress, Login: n.logins.ReadsLogin, Max: n.cfg.Reads.Connections,
 		Log:    n.log.With("part", "reads"),
 		Dialer: n.dialer, Source: func() map[string]string { return n.stream.SourceVariables() },
-		Unreadable: fleet.NewGate(n.servers).Unreadable, NoShared: n.cfg.Reads.User == "",
+		Unreadable: fleet.NewGate(n.servers).Unreadable, NoShared: n.cfg.Reads.User == "", CutOff: n.cutOff,
 	})
 }
 

@@ -24,7 +24,18 @@ func TestAccountsCutOff(t *testing.T) {
 				if doubt := n.refreshAccounts(t.Context()); doubt == nil || doubt.Code != wire.ErServerShutdown {
 					t.Errorf("cut off, %s: %v", when, doubt)
 				}
-				time.Sleep(time.Minute)
+				if n.cutOff() {
+					t.Errorf("%s, the node already distrusts its accounts", when)
+				}
+				time.Sleep(cutOffAfter * 3 / 4)
+			}
+			if !n.cutOff() {
+				t.Error("the node still relies on its accounts")
+			}
+			g.cut[i].Store(false)
+			time.Sleep(cutOffAfter)
+			if n.cutOff() {
+				t.Error("the node is back, but distrusts its accounts")
 			}
 		})
 	}

@@ -42,6 +42,8 @@ type Config struct {
 	Address func() (string, error)
 	// Unreadable returns why a server must get no reads now. It is called for each statement, and may be nil.
 	Unreadable func(ctx context.Context, address string, uuid func() (string, error)) error
+	// CutOff reports that this node may have missed changes of the accounts. It may be nil.
+	CutOff func() bool
 	// Login returns the shared account for that server.
 	Login func(address string) (wire.ClientConfig, error)
 	// NoShared means that only accounts with a login of their own can read.

@@ -35,7 +35,7 @@ func (r *Session) Prepare(ctx context.Context, read readonly.Statement) (*Prepar
 // Statement forwards COM_STMT_EXECUTE, COM_STMT_FETCH or COM_STMT_RESET. An error is one of the
 // client's connection.
 func (r *Session) Statement(ctx context.Context, cmd byte, st *Prepared, payload []byte) (Result, error) {
-	if err := r.may(neededFor(st.Statement)); err != nil {
+	if err := r.mayRun(st.Statement); err != nil {
 		return Result{Refusal: err}, nil
 	}
 	if err := r.dropUnsuited(r.cfg.Client.Account()); err != nil {

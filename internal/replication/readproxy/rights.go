@@ -16,6 +16,20 @@ const anyRead = account.References | account.Select | account.Reload | account.L
 // not include them.
 func (r *Session) may(p account.Privileges) error { return allows(r.cfg.Client.Account(), p) }
 
+// mayRun returns an error unless the account has a privilege for a statement. A node that may have missed a revocation
+// forwards only definitions, which CDC clients need to read its binlog.
+func (r *Session) mayRun(read readonly.Statement) error {
+	if err := r.may(neededFor(read)); err != nil {
+		return err
+	}
+	beyond := read.Kind == readonly.Data || read.Kind == readonly.Lock || read.Histograms
+	if cutOff := r.backend.cfg.CutOff; beyond && cutOff != nil && cutOff() {
+		return wire.Errorf(wire.ErServerShutdown, "kingbus: this node has no leader, and may lack the latest accounts, "+
+			"so it forwards no reads of rows and no locks; use another node, or the MySQL server itself")
+	}
+	return nil
+}
+
 func allows(a account.Account, p account.Privileges) error {
 	if a.Privileges&p != 0 {
 		return lacksLogin(a)
@@ -76,7 +90,7 @@ func (r *Session) Allow(read readonly.Statement) error {
 	case r.conn != nil && releases(read):
 		return nil
 	}
-	if err := r.may(neededFor(read)); err != nil {
+	if err := r.mayRun(read); err != nil {
 		return err
 	}
 	// MySQL shows the values in histograms to a login with any privilege on the table, such as REFERENCES.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"net"
 	"strings"
 	"testing"
@@ -77,10 +78,45 @@ func TestDecide(t *testing.T) {
 	}
 }
 
+// TestDecideCutOff: a node that may have missed the revocation of an account forwards nothing that reads rows or stops
+// writes. CDC clients still get the definitions that they need to read its binlog.
+func TestDecideCutOff(t *testing.T) {
+	c := idleSessionWith(t, readproxy.Config{
+		Address: func() (string, error) { return "", errors.New("no server") }, CutOff: func() bool { return true },
+	})
+	for text, refused := range map[string]bool{
+		"SELECT * FROM shop.orders":                          true,
+		"SELECT * FROM information_schema.COLUMN_STATISTICS": true,
+		"FLUSH TABLES WITH READ LOCK":                        true,
+		"SELECT * FROM information_schema.tables":            false,
+		"SHOW CREATE TABLE shop.orders":                      false,
+		"SELECT @@gtid_executed":                             false,
+	} {
+		st, err := c.sql.Parse(text)
+		d := c.decide(text, st, err)
+		if refused != (d.err != nil) || refused && !wire.IsCode(d.err, wire.ErServerShutdown) {
+			t.Errorf("%s: %v", text, d.err)
+		}
+		if d.err == nil {
+			continue
+		}
+		prepared := &readproxy.Prepared{Statement: d.read}
+		r, _ := c.reads.Statement(t.Context(), wire.ComStmtExecute, prepared, nil)
+		if r.Refusal == nil || r.Refusal.Error() != d.err.Error() {
+			t.Errorf("%s, prepared earlier: %v", text, r.Refusal)
+		}
+	}
+}
+
 // idleSession returns a session that no goroutine runs. address returns the read server.
 func idleSession(t testing.TB, address func() (string, error)) *session {
 	t.Helper()
-	r := newRig(t, func(c *Config) { c.Reads = readproxy.New(readproxy.Config{Address: address}) })
+	return idleSessionWith(t, readproxy.Config{Address: address})
+}
+
+func idleSessionWith(t testing.TB, reads readproxy.Config) *session {
+	t.Helper()
+	r := newRig(t, func(c *Config) { c.Reads = readproxy.New(reads) })
 	client, conn := net.Pipe()
 	t.Cleanup(func() { _, _ = client.Close(), conn.Close() })
 	pc := newClientConn(conn, time.Minute)
