@@ -1,12 +1,14 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 )
@@ -23,10 +25,14 @@ type sight struct {
 	replicates bool          // the source has a channel or a group
 	stopped    bool          // it may lack transactions of any age
 	lag        time.Duration // otherwise, how far it is behind
+	// unnoticed is how long the source may have been cut off before it lost its connection.
+	unnoticed time.Duration
 	// reason says why the source is stale, and action what to do. They are "" if it is current.
 	reason, action string
 	// unknown says what the account may not see, and grant how to allow that.
 	unknown, grant string
+	// blind means that the source gets transactions from elsewhere, and the account may not see whether it still does.
+	blind bool
 }
 
 // stop records a channel or a group from which the source gets nothing. The first one counts.
@@ -75,7 +81,7 @@ func (p *Puller) askUpstream(ctx context.Context) (_ sight, err error) {
 
 func (t *upstreamTalk) ask(ctx context.Context) error {
 	v, err := instance.Show(ctx, t.c, "SHOW GLOBAL VARIABLES WHERE Variable_name IN "+
-		"('wsrep_on', 'wsrep_provider', 'group_replication_group_name')")
+		"('wsrep_on', 'wsrep_provider', 'group_replication_group_name', 'replica_net_timeout', 'slave_net_timeout')")
 	if err != nil {
 		return err
 	}
@@ -90,6 +96,9 @@ func (t *upstreamTalk) ask(ctx context.Context) error {
 	}
 	if grant, hidden := s.Hidden(instance.Channels); hidden {
 		t.mayNot("whether the source is a replica", grant)
+		if err := t.inferReplica(ctx, s); err != nil {
+			return err
+		}
 	}
 	for _, c := range append([]instance.Channel{s.Channel}, s.Others...) {
 		if c != nil && c["Source_Server_Id"] != strconv.FormatUint(uint64(t.own), 10) {
@@ -97,6 +106,20 @@ func (t *upstreamTalk) ask(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// inferReplica recognizes a MariaDB replica by its variables, which need no privilege. A promoted replica keeps its
+// gtid_slave_pos, too, but is writable, and logs its own transactions.
+func (t *upstreamTalk) inferReplica(ctx context.Context, s instance.State) error {
+	v, err := instance.Show(ctx, t.c, "SHOW GLOBAL VARIABLES WHERE Variable_name IN "+
+		"('gtid_slave_pos', 'gtid_binlog_pos', 'read_only')")
+	applied, _ := gtid.ParsePosition(v["gtid_slave_pos"]) // a value that was cut off is no evidence
+	logged, _ := gtid.ParsePosition(v["gtid_binlog_pos"])
+	replicated := !logged.IsEmpty() && gtid.Progress{Applied: applied}.HasPosition(logged)
+	if !s.Grouped() && !applied.IsEmpty() && (replicated || closedBy(v) != "") {
+		t.unknown, t.blind = "the account may not see whether the source still replicates", true
+	}
+	return err
 }
 
 // mayNot records that the account lacks a privilege.
@@ -140,6 +163,7 @@ func (t *upstreamTalk) askCluster(ctx context.Context, s instance.State) error {
 	switch {
 	case instance.Denied(err):
 		t.mayNot("whether the source is still in its group", "SELECT ON performance_schema.*")
+		t.blind = true
 	case wire.IsCode(err, errUnknownColumn):
 		t.unknown = "kingbus reads the lag in a group only from MySQL 8.0 or later"
 	default:
@@ -160,6 +184,10 @@ func (t *upstreamTalk) channel(c instance.Channel, s instance.State) {
 	state := "has stopped"
 	if c["Replica_IO_Running"] != "No" && c["Replica_SQL_Running"] == "Yes" {
 		state = "has no connection"
+		// Until this timeout, a replica whose network has broken reports that it is connected, and has no lag.
+		timeout := cmp.Or(s.Variables["replica_net_timeout"], s.Variables["slave_net_timeout"])
+		seconds, _ := strconv.ParseUint(timeout, 10, 31) // 0 if the server has neither variable
+		t.unnoticed = max(t.unnoticed, time.Duration(seconds)*time.Second)
 	}
 	t.stop(fmt.Sprintf("the source is a replica of %s, and its replication %s", upstream, state), fmt.Sprintf(
 		"repair its replication (%s), or follow a server that is current. If it was promoted, "+

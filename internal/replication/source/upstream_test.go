@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/stream"
@@ -234,6 +235,82 @@ func TestVouch(t *testing.T) {
 		}
 		if err := w.Vouch(t.Context(), stream.At(second(c.at)), place); errors.Is(err, ErrStale) != c.refused {
 			t.Errorf("%s: got %v, want refused = %v", name, err, c.refused)
+		}
+	}
+}
+
+// lookAt returns the state of a source after a look at it, at the time now.
+func lookAt(t *testing.T, w *Witness, was Upstream, version string, r replies, now int64) Upstream {
+	t.Helper()
+	talk := upstreamTalk{c: repliesOf{r, strings.Contains(version, "MariaDB")}, version: version, user: "repl"}
+	if err := talk.ask(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return w.conclude(t.Context(), was, talk.sight, second(now))
+}
+
+// TestSilentBreak: a replica notices a broken network only after its timeout, and reports no lag until then.
+func TestSilentBreak(t *testing.T) {
+	const columns = "Source_Host,Source_Port,Source_Server_Id,Replica_IO_Running,Replica_SQL_Running," +
+		"Seconds_Behind_Source\n"
+	for name, c := range map[string]struct {
+		variable, state string
+		certain         int64
+	}{
+		"disconnected":         {"replica_net_timeout,60", "Connecting,Yes,", 940},
+		"with the former name": {"slave_net_timeout,5", "Connecting,Yes,", 995},
+		"stopped by hand":      {"replica_net_timeout,60", "No,No,", 1000},
+	} {
+		w := NewWitness(&timedStream{last: second(900)}, slog.New(slog.DiscardHandler), nil)
+		var u Upstream
+		for i, state := range []string{"Yes,Yes,0", c.state, c.state} {
+			r := replies{"VARIABLES": "n,v\n" + c.variable, "SHOW REPLICA STATUS": columns + "db0,3306,1," + state}
+			u = lookAt(t, w, u, "8.4.2", r, int64(1000+10*i))
+		}
+		if !u.Certain.Equal(second(c.certain)) {
+			t.Errorf("%s: certain until %d, want %d", name, u.Certain.Unix(), c.certain)
+		}
+	}
+}
+
+// TestVouchWithoutPrivilege: if kingbus may not see whether a replica or a member still gets transactions, only a later
+// transaction proves a time. A primary needs no proof.
+func TestVouchWithoutPrivilege(t *testing.T) {
+	const mysql, maria = "8.4.2", "11.8.9-MariaDB"
+	denied := wire.Errorf(wire.ErSpecificAccessDenied, "no")
+	hidden := func(variables string) replies { return replies{"ALL SLAVES": denied, "VARIABLES": "n,v\n" + variables} }
+	group := replies{"VARIABLES": "n,v\ngroup_replication_group_name,g", "group_members": denied}
+	for name, c := range map[string]struct {
+		version string
+		replies replies
+		refused bool
+	}{
+		"member":              {mysql, group, true},
+		"replica":             {maria, hidden("gtid_slave_pos,0-1-5\ngtid_binlog_pos,0-1-5\nread_only,OFF"), true},
+		"replica with writes": {maria, hidden("gtid_slave_pos,0-1-5\ngtid_binlog_pos,0-2-6\nread_only,ON"), true},
+		"promoted replica":    {maria, hidden("gtid_slave_pos,0-1-5\ngtid_binlog_pos,0-2-6\nread_only,OFF"), false},
+		"restored primary":    {maria, hidden("gtid_slave_pos,0-1-5\ngtid_binlog_pos,\nread_only,OFF"), false},
+		"read-only primary":   {maria, hidden("gtid_slave_pos,\ngtid_binlog_pos,0-2-6\nread_only,ON"), false},
+	} {
+		s := &timedStream{now: second(1000)}
+		w := NewWitness(s, slog.New(slog.DiscardHandler), func(context.Context) (Upstream, error) {
+			return Upstream{}, ErrNotFollowed
+		})
+		var u Upstream
+		for now := int64(100); now < 200; now += 10 {
+			u = lookAt(t, w, u, c.version, c.replies, now)
+			if err := w.record(t.Context(), u, second(now)); err != nil || s.settings.Revision != 1 {
+				t.Fatalf("%s: %d changes of the settings, %v", name, s.settings.Revision, err)
+			}
+		}
+		var place stream.Place
+		err := w.Vouch(t.Context(), stream.At(second(600)), place)
+		if errors.Is(err, ErrStale) != c.refused || c.refused && !strings.Contains(err.Error(), "GRANT") {
+			t.Errorf("%s: got %v, want refused = %v", name, err, c.refused)
+		}
+		place.Next.GTID = gtid.GTID{SID: gtid.MariaSID(0, 1), GNO: 5}
+		if err := w.Vouch(t.Context(), stream.At(second(600)), place); err != nil {
+			t.Errorf("%s, before a transaction: %v", name, err)
 		}
 	}
 }

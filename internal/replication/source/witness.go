@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,7 +28,7 @@ type Upstream struct {
 	// if no such time is known.
 	Certain time.Time `json:"certain,omitzero"`
 	// Noticed is set if kingbus has not seen the source become stale. Certain is then right after the
-	// last transaction before this time.
+	// last transaction before this time. With Unknown, it is set if the source gets transactions from elsewhere.
 	Noticed time.Time `json:"noticed,omitzero"`
 	// Unknown says why kingbus cannot tell whether the source is stale.
 	Unknown string `json:"unknown,omitempty"`
@@ -151,7 +152,7 @@ func (w *Witness) look(ctx context.Context, p *Puller, onlyIfDue bool) (Upstream
 	}
 	p.update(func(st *Status) { st.Condition.Replica = seen.replicates })
 	u := w.conclude(ctx, was.upstream, seen, now.UTC())
-	w.last.replicates, w.last.upstream = seen.replicates, u
+	w.last.replicates, w.last.upstream = seen.replicates || seen.blind, u
 	w.worked.Store(new(w.last))
 	if u.Stale == "" {
 		u.Certain = time.Time{}
@@ -162,13 +163,24 @@ func (w *Witness) look(ctx context.Context, p *Puller, onlyIfDue bool) (Upstream
 // conclude returns the state of the source after a look at the time now. was is the state before.
 func (w *Witness) conclude(ctx context.Context, was Upstream, seen sight, now time.Time) Upstream {
 	u := Upstream{Stale: seen.reason, NextStep: seen.action}
+	if seen.reason == "" && seen.unknown != "" {
+		u = Upstream{Unknown: seen.unknown, NextStep: seen.grant}
+		if seen.blind {
+			u.Noticed = cmp.Or(was.Noticed, now.Truncate(time.Microsecond))
+		}
+		return u
+	}
+	if was.Unknown != "" {
+		was = Upstream{}
+	}
 	switch {
-	case seen.reason == "" && seen.unknown != "":
-		return Upstream{Unknown: seen.unknown, NextStep: seen.grant}
 	case !seen.stopped:
 		u.Certain = now.Add(-seen.lag).Truncate(time.Second)
 	case !was.Certain.IsZero() && was.Noticed.IsZero():
 		u.Certain = was.Certain
+		if was.Stale == "" { // the last looks may have been wrong
+			u.Certain = u.Certain.Add(-seen.unnoticed)
+		}
 	default: // the stream may still be catching up, so each look searches again
 		if u.Noticed, u.Certain = was.Noticed, was.Certain; u.Noticed.IsZero() {
 			u.Noticed = now.Truncate(time.Microsecond)
@@ -226,7 +238,7 @@ func (w *Witness) Vouch(ctx context.Context, when stream.When, place stream.Plac
 			"committed at %s. %s", ErrStale, first.UTC().Format(time.RFC3339Nano), own)
 	}
 	u := w.Upstream()
-	if u.Stale != "" || now.Sub(at) < 2*witnessRarely { // the record may be out of date
+	if u.Stale != "" || !u.Noticed.IsZero() || now.Sub(at) < 2*witnessRarely { // the record may be out of date
 		ctx, cancel := context.WithTimeout(ctx, 2*answerTimeout)
 		defer cancel()
 		if present, err := w.ask(ctx); err == nil { // otherwise, the record is all that is known
@@ -235,6 +247,10 @@ func (w *Witness) Vouch(ctx context.Context, when stream.When, place stream.Plac
 	}
 	if u.Stale != "" && at.After(u.Certain) {
 		return fmt.Errorf("%w: %s. %s", ErrStale, u.Text(), own)
+	}
+	if u.Unknown != "" && !u.Noticed.IsZero() && place.Next.GTID.IsZero() {
+		return fmt.Errorf("%w: the source has logged nothing since, and %s (%s). %s", ErrStale, u.Unknown, u.NextStep,
+			own)
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func TestStaleSource(t *testing.T) {
 
 	rig.Execute(t, src, "INSTALL PLUGIN group_replication SONAME 'group_replication.so'; "+
 		"SET GLOBAL group_replication_group_name = 'aaaaaaaa-aaaa-4aaa-8aaa-aaaaaaaaaaaa'")
-	find(time.Now())
+	find(time.Now(), "cannot vouch", "GRANT SELECT ON performance_schema.* TO 'repl'")
 	rig.Wants(t, n.Insist("status"), "unknown", "GRANT SELECT ON performance_schema.* TO 'repl'")
 	write("GRANT SELECT ON performance_schema.* TO repl")
 	find(time.Now(), "not an online member")
