@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -166,8 +167,8 @@ func lastIn(p gtid.Position, g gtid.GTID) gtid.GTID {
 func (c *Config) hasAddress(s stream.Source) bool { return s.Host == c.Host && s.Port == c.Port }
 
 // checkApplied refuses another server that has the stream's end only in gtid_slave_pos, and counts from 1 after
-// a reset. It would leave out these commits. An unknown server passes, because loading a dump leaves such
-// transactions, too.
+// a reset. It would leave out these commits. Loading a dump leaves such transactions, too, so an unknown server
+// passes if it has replicated since.
 func (s *session) checkApplied(ctx context.Context, f *facts, here standing) error {
 	sameAddress := s.cfg.hasAddress(here.source)
 	if sameAddress && !f.applied.IsEmpty() && here.source.Variables[appliedVariable] == f.applied.String() &&
@@ -188,15 +189,17 @@ func (s *session) checkApplied(ctx context.Context, f *facts, here standing) err
 		}
 		first := lastIn(f.executed.Position(), g)
 		if first.GNO > g.GNO {
-			var err error
-			if first, err = s.firstLogged(ctx, f, g); err != nil {
+			oldest, err := s.readFirst(ctx, f, g)
+			if err != nil {
 				s.p.log.Warn("cannot check whether the new source was reset", "error", err)
 			}
+			first = oldest.gtid
 		}
 		if !first.Valid() || first.GNO > g.GNO || here.executed.Contains(first) {
 			continue
 		}
-		if sameAddress || s.cfg.Managed != nil && s.cfg.Managed(f.id()) && history.Writes(f.id(), first.SID) {
+		known := sameAddress || s.cfg.Managed != nil && s.cfg.Managed(f.id()) && history.Writes(f.id(), first.SID)
+		if known || !s.replicatedSince(ctx, f, g) {
 			return &Problem{
 				Kind: KindReset, Diverged: true,
 				Reason: fmt.Sprintf("the source was reset or restored: it has %s only in gtid_slave_pos, and would "+
@@ -210,12 +213,23 @@ func (s *session) checkApplied(ctx context.Context, f *facts, here standing) err
 	return nil
 }
 
-// firstLogged returns the source's first transaction in the domain of g. Commits may be waiting for the link,
+// readFirst returns the source's first transaction in the domain of g. Commits may be waiting for the link,
 // so it has little time.
-func (s *session) firstLogged(ctx context.Context, f *facts, g gtid.GTID) (gtid.GTID, error) {
+func (s *session) readFirst(ctx context.Context, f *facts, g gtid.GTID) (sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	return firstLoggedAt(ctx, s.cfg, f)(g.SID)
+	return readFirst(ctx, s.cfg, f, g.SID)
+}
+
+// replicatedSince reports whether the stream has a later transaction than the source's first one in the domain of g.
+// The source has all of the stream, so it was still a replica when its binlog began.
+func (s *session) replicatedSince(ctx context.Context, f *facts, g gtid.GTID) bool {
+	first, err := s.readFirst(ctx, f, g)
+	if err != nil || s.cfg.Stored == nil {
+		return false
+	}
+	place, err := s.cfg.Stored.Find(ctx, stream.Target{Time: stream.At(time.Unix(int64(first.began)+1, 0))})
+	return errors.Is(err, stream.ErrPurged) || err == nil && !place.Next.GTID.IsZero()
 }
 
 // wholeDomains returns the domains that a request by GTID must not name, so that the source sends all that it

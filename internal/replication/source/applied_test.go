@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/storage/stream"
 )
 
 // TestRestoredOrReset: the server 2 was promoted at 0-1-3. Then the server 7 replies, with a new binlog.
@@ -75,6 +76,41 @@ func TestRestoredOrReset(t *testing.T) {
 			}
 			if got := next.Applied.Obstacle(true); (got != "") != (c.want == reset) {
 				t.Errorf("with --restored: got %q", got)
+			}
+		})
+	}
+}
+
+// TestResetAtNewAddress: the source is changed to an unknown server, which has the stream's end only in gtid_slave_pos,
+// and would leave out its own transactions with lower numbers. These are commits after a reset, unless the server has
+// replicated since, as one without log_slave_updates does after the load of a dump.
+func TestResetAtNewAddress(t *testing.T) {
+	const stored, written = "0-1-1 0-1-2 0-1-3", 1700001000
+	for name, logged := range map[string]uint32{"reset": written + 1000, "loaded before": written - 1000} {
+		runBubble(t, name, func(t *testing.T) {
+			st := openStream(t)
+			files, state := mariaFiles("binlog", 1, written, binlog.ChecksumCRC32, stored)
+			followMaria(t, st, newFakeMaria(t, 1, state, files...), state)
+			src := st.Status().Source
+			src.Host = "db2"
+			if _, err := st.StartLink(t.Context(), src); err != nil {
+				t.Fatal(err)
+			}
+			files, state = mariaFiles("binlog", 7, logged, binlog.ChecksumCRC32, "0-7-1 0-7-2")
+			f := newFakeMaria(t, 7, state, files...)
+			f.answers["SELECT @@GLOBAL.gtid_slave_pos"] = "0-1-3"
+			p, _ := start(t, f.reading(st))
+			if logged < written {
+				awaitStream(t, p, st, "the new source", func(s stream.Status) bool { return s.Source.ServerID == 7 })
+				return
+			}
+			_ = awaitProblem(t, p, KindReset)
+			if got := checkMaria(t, st); got != stored {
+				t.Errorf("the stream has %s", got)
+			}
+			next, err := p.Compare(t.Context(), follow.Start{}, mariaState(""))
+			if a := next.Applied; err != nil || a.Obstacle(false) == "" || a.Obstacle(true) != "" {
+				t.Errorf("a new history must ask, and accept --restored: %+v, %v", a, err)
 			}
 		})
 	}

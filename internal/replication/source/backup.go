@@ -45,31 +45,37 @@ func (f *facts) withoutBackup(set, gone gtid.Set, ends gtid.Position, first firs
 
 // firstLoggedAt returns the firstLogged that asks the server.
 func firstLoggedAt(ctx context.Context, cfg *Config, f *facts) firstLogged {
-	return func(sid gtid.SID) (first gtid.GTID, err error) {
-		var sum binlog.Checksum
-		err = readServer(ctx, cfg, func(t *talk) (_ []byte, err error) {
-			if sum, err = t.present(true); err != nil {
-				return nil, err
-			}
-			return t.requestFrom(f, gtid.GTID{SID: sid, GNO: gtid.MinGNO})
-		}, func(h binlog.Header, head []byte) (bool, error) {
-			switch h.Type {
-			case binlog.TypeFormatDescription:
-				format, err := binlog.ParseFormatDescription(head)
-				sum = format.Checksum
-				return false, err
-			case binlog.TypeMariaGTID:
-				e, err := binlog.ParseMariaGTID(head, sum)
-				if err != nil || domainOf(e.GTID.SID) != domainOf(sid) {
-					return false, err
-				}
-				first = e.GTID
-			}
-			return !first.IsZero(), nil
-		})
-		if err != nil {
-			err = fmt.Errorf("read the first transaction of the domain %d at the server: %w", domainOf(sid), err)
-		}
-		return first, err
+	return func(sid gtid.SID) (gtid.GTID, error) {
+		first, err := readFirst(ctx, cfg, f, sid)
+		return first.gtid, err
 	}
+}
+
+// readFirst returns the GTID and the beginning of the transaction that firstLogged names.
+func readFirst(ctx context.Context, cfg *Config, f *facts, sid gtid.SID) (first sample, err error) {
+	var sum binlog.Checksum
+	err = readServer(ctx, cfg, func(t *talk) (_ []byte, err error) {
+		if sum, err = t.present(true); err != nil {
+			return nil, err
+		}
+		return t.requestFrom(f, gtid.GTID{SID: sid, GNO: gtid.MinGNO})
+	}, func(h binlog.Header, head []byte) (bool, error) {
+		switch h.Type {
+		case binlog.TypeFormatDescription:
+			format, err := binlog.ParseFormatDescription(head)
+			sum = format.Checksum
+			return false, err
+		case binlog.TypeMariaGTID:
+			e, err := binlog.ParseMariaGTID(head, sum)
+			if err != nil || domainOf(e.GTID.SID) != domainOf(sid) {
+				return false, err
+			}
+			first = sample{gtid: e.GTID, began: h.Timestamp}
+		}
+		return !first.gtid.IsZero(), nil
+	})
+	if err != nil {
+		err = fmt.Errorf("read the first transaction of the domain %d at the server: %w", domainOf(sid), err)
+	}
+	return first, err
 }
