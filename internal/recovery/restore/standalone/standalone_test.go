@@ -95,7 +95,25 @@ func checkEmpty(t *testing.T, dir string) {
 	}
 }
 
-// TestKilledRun: the next run removes the decrypted binlog of a process that has lost its lock.
+// checkEncrypted reads the first transactions, and checks that no file in dir has the UUID of their GTID events.
+func checkEncrypted(t *testing.T, b *Binlog, dir string) {
+	t.Helper()
+	g := gtid.GTID{SID: b.Catalogue.Status().Executed.SIDs()[0], GNO: 2}
+	if _, err := b.Catalogue.Find(t.Context(), stream.Target{GTID: g}); err != nil {
+		t.Fatal(err)
+	}
+	err := filepath.WalkDir(dir, func(path string, _ os.DirEntry, err error) error {
+		if data, _ := os.ReadFile(path); strings.Contains(string(data), string(g.SID.UUID[:])) { // a directory has none
+			t.Errorf("%s has decrypted binlog", path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestKilledRun: a process that has lost its lock leaves only encrypted binlog, and the next run removes that.
 func TestKilledRun(t *testing.T) {
 	cfg, _, tmp := golden(t, true)
 	for _, killed := range []bool{true, false} {
@@ -104,6 +122,7 @@ func TestKilledRun(t *testing.T) {
 			t.Fatal(err)
 		}
 		if killed {
+			checkEncrypted(t, b, tmp)
 			b.dir.Leave()
 		}
 		if err := b.Close(); err != nil {
