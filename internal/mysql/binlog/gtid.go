@@ -1,6 +1,10 @@
 package binlog
 
-import "kingbus/internal/mysql/gtid"
+import (
+	"time"
+
+	"kingbus/internal/mysql/gtid"
+)
 
 // ParsePreviousGTIDs parses a whole PREVIOUS_GTIDS or GTID_LIST event and returns the GTIDs of all files
 // before this one. The body of PREVIOUS_GTIDS is a set in either binary encoding; for GTID_LIST see
@@ -52,6 +56,20 @@ type GTIDEvent struct {
 // ParseGTID parses a whole GTID, ANONYMOUS_GTID or GTID_TAGGED event.
 func ParseGTID(ev []byte, c Checksum) (GTIDEvent, error) {
 	return parseGTID(ev, c, "")
+}
+
+// CommitTime returns when a transaction was committed, from its GTID event, or else from its first event. Before
+// MySQL 8.0 and with MariaDB, that is when its last statement began.
+func CommitTime(h Header, ev []byte, c Checksum) (time.Time, error) {
+	var g GTIDEvent
+	var err error
+	if h.Type.IsGTID() {
+		g, err = ParseGTID(ev, c)
+	}
+	if g.ImmediateCommitTime == 0 {
+		return time.Unix(int64(h.Timestamp), 0), err
+	}
+	return time.UnixMicro(int64(g.ImmediateCommitTime)), err
 }
 
 // parseGTID is ParseGTID, except that it reuses the string tag if the event has the same tag. So a

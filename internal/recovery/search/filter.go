@@ -93,6 +93,18 @@ func (f Filter) IsZero() bool {
 		len(f.Tables)+len(f.Kinds)+len(f.Where)+len(f.Connections) == 0 && f.Statement == "" && f.MinRows == 0
 }
 
+// First returns the place before which a search with the filter hardly reads anything, or none.
+func (f Filter) First() []stream.Target {
+	const around = windowPauses * DefaultPause
+	switch {
+	case f.SinceSecondsAgo != nil:
+		return []stream.Target{{Time: stream.Ago(time.Duration(*f.SinceSecondsAgo*float64(time.Second)) + around)}}
+	case !f.Since.IsZero():
+		return []stream.Target{{Time: stream.At(f.Since.Add(-around))}}
+	}
+	return nil
+}
+
 // MatchesRows reports whether changes of rows are among the kinds of a valid filter.
 func (f Filter) MatchesRows() bool {
 	kinds, _ := parseKinds(f.Kinds)

@@ -192,15 +192,9 @@ func (s *scanner) note(h *binlog.Header, head []byte) (binlog.Checksum, error) {
 // transaction adds the time of an event's transaction to the present frame.
 func (s *scanner) transaction(e *binlog.Effect, head []byte, c binlog.Checksum) error {
 	if e.Began || e.Header.Type.IsGTID() {
-		s.committed = time.Unix(int64(e.Header.Timestamp), 0)
-	}
-	if e.Header.Type.IsGTID() {
-		g, err := binlog.ParseGTID(head, c)
-		if err != nil {
+		var err error
+		if s.committed, err = binlog.CommitTime(e.Header, head, c); err != nil {
 			return err
-		}
-		if g.ImmediateCommitTime != 0 {
-			s.committed = time.UnixMicro(int64(g.ImmediateCommitTime))
 		}
 	}
 	if e.Ended {

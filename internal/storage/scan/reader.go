@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"kingbus/internal/base/budget"
 	"kingbus/internal/mysql/binlog"
@@ -320,17 +319,11 @@ func (r *Reader) skipUnpacked() error {
 // identify takes the GTID and the time of the transaction from its first event, or from its GTID event.
 func (r *Reader) identify(e *Event) error {
 	r.tx.GTID, r.tx.ServerID = r.tracker.GTID(), e.Header.ServerID
-	r.tx.Time = time.Unix(int64(e.Header.Timestamp), 0).UTC()
 	if e.Header.Type == binlog.TypeMariaGTID {
 		r.tx.Connection = binlog.MariaConnection(e.Data, e.Checksum)
 	}
-	if !e.Header.Type.IsGTID() {
-		return nil
-	}
-	g, err := binlog.ParseGTID(e.Data, e.Checksum)
-	if g.ImmediateCommitTime != 0 {
-		r.tx.Time = time.UnixMicro(int64(g.ImmediateCommitTime)).UTC()
-	}
+	committed, err := binlog.CommitTime(e.Header, e.Data, e.Checksum)
+	r.tx.Time = committed.UTC()
 	return err
 }
 

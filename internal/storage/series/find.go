@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
@@ -36,10 +37,10 @@ func (s *Series) Find(ctx context.Context, t stream.Target) (stream.Place, error
 		return stream.Place{}, s.outside(stream.ErrPurged)
 	}
 	if !t.GTID.IsZero() {
-		place, err := s.findGTID(ctx, s.files[i], t.GTID)
+		place, err := s.findGTID(ctx, i, t.GTID)
 		if i > 0 && errors.Is(err, stream.ErrNotYet) && !s.files[i].previous.IsMaria() {
 			// MySQL can leave an XA COMMIT that races with a rotation out of the next PREVIOUS_GTIDS.
-			return s.findGTID(ctx, s.files[i-1], t.GTID)
+			return s.findGTID(ctx, i-1, t.GTID)
 		}
 		return place, err
 	}
@@ -48,9 +49,13 @@ func (s *Series) Find(ctx context.Context, t stream.Target) (stream.Place, error
 	return stream.Search(ctx, r, s.files[i].previous.Clone(), t)
 }
 
-// findGTID finds exactly one transaction, from a file on. The numbers of MariaDB may be out of order.
-func (s *Series) findGTID(ctx context.Context, from *file, g gtid.GTID) (stream.Place, error) {
-	r, err := scan.Open(ctx, s, start(from.name))
+// findGTID finds exactly one transaction, from file i on. The numbers of MariaDB may be out of order.
+func (s *Series) findGTID(ctx context.Context, i int, g gtid.GTID) (stream.Place, error) {
+	if err := s.verify(i); err != nil {
+		return stream.Place{}, err
+	}
+	pos, _ := s.files[i].skip(func(p point) bool { return p.added.Contains(g) })
+	r, err := scan.Open(ctx, s, binlog.Position{File: s.files[i].name, Pos: pos})
 	if err != nil {
 		return stream.Place{}, err
 	}
@@ -107,10 +112,8 @@ func (s *Series) findTime(ctx context.Context, w stream.When) (stream.Place, err
 		if !f.created().Before(t) {
 			return false, nil
 		}
-		r := s.reader(i, binlog.MagicSize)
-		defer r.release()
-		first, err := stream.FirstTime(ctx, r)
-		return !first.IsZero() && first.Before(t), err
+		err := s.verify(i)
+		return !f.first.IsZero() && f.first.Before(t), err
 	})
 	if err != nil {
 		return stream.Place{}, err
@@ -120,7 +123,21 @@ func (s *Series) findTime(ctx context.Context, w stream.When) (stream.Place, err
 		return stream.Place{}, s.outside(stream.ErrPurged)
 	}
 	i = max(i, 0)
-	f, r := s.files[i], s.reader(i, binlog.MagicSize)
+	if err := s.verify(i); err != nil {
+		return stream.Place{}, err
+	}
+	f := s.files[i]
+	pos, skipped := f.skip(func(p point) bool { return !p.newest.Before(t) })
+	executed, last := f.previous.Clone(), time.Time{}
+	for _, p := range skipped {
+		executed.AddSet(p.added)
+		last = p.last
+	}
+	r := s.reader(i, pos)
 	defer r.release()
-	return stream.SearchTime(ctx, r, f.previous.Clone(), t, binlog.Position{File: f.name, Pos: f.size})
+	place, err := stream.SearchTime(ctx, r, executed, t, binlog.Position{File: f.name, Pos: f.size})
+	if place.Time.IsZero() {
+		place.Time = last
+	}
+	return place, err
 }

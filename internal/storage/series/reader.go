@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sort"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/storage/catalogue"
@@ -44,11 +43,6 @@ func (s *Series) open(f *file, pos uint32) (io.ReadCloser, error) {
 		return nil, &readError{f.name, err}
 	}
 	return opened{in, s.ctx, f.name}, nil
-}
-
-// pointAt returns the last point at or before a position of a verified file.
-func (f *file) pointAt(pos uint64) uint32 {
-	return f.points[max(sort.Search(len(f.points), func(k int) bool { return uint64(f.points[k]) > pos })-1, 0)]
 }
 
 // SeekPosition returns a reader that begins with the event at a position. The name "" is the oldest file.
@@ -118,18 +112,32 @@ func (r *reader) advance() (err error) {
 		}
 	}
 	f := r.s.files[r.i]
+	if r.in == nil {
+		r.in = bufio.NewReaderSize(nil, bufferSize)
+	}
+	spooled, end := r.s.spooled(f, r.pos)
+	if spooled != nil {
+		r.in.Reset(spooled)
+		r.end = end
+		return nil
+	}
 	point := f.pointAt(r.pos)
 	in, err := r.s.open(f, point)
 	if err != nil {
 		return err
 	}
-	r.from, r.in, r.end = in, bufio.NewReaderSize(in, bufferSize), f.end
+	r.in.Reset(in)
+	r.from, r.end = in, end
 	_, err = r.in.Discard(int(r.pos - uint64(point)))
 	return err
 }
 
 func (r *reader) Next() (stream.Chunk, error) {
 	data, err := r.read()
+	if errors.Is(err, errOverwritten) { // another reader has verified a file meanwhile
+		r.release()
+		data, err = r.read()
+	}
 	name := r.s.files[r.i].name
 	if errors.Is(err, io.EOF) || err == nil && len(data) == 0 {
 		err = fmt.Errorf("%s has changed at position %d while this command ran", name, r.pos)

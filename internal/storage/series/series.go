@@ -1,8 +1,9 @@
 // Package series reads consecutive binlog files that no node has stored: in a directory, or at a running
 // server. A Series is the binlog of a search or an undo without a cluster.
 //
-// It reads only the files that a caller needs, and copies none. Before it returns a byte of a file, it
-// reads the file once to verify it, and to find its last boundary. So a reader never sees half a transaction.
+// It reads only the files that a caller needs. Before it returns a byte of a file, it reads the file once to verify
+// it, and to find its last boundary. So a reader never sees half a transaction. That pass also notes where the times
+// and GTIDs are, and fills the Spool, so that a server sends each byte once.
 package series
 
 import (
@@ -29,6 +30,10 @@ type Origin interface {
 // Config describes a Series.
 type Config struct {
 	Origin Origin
+	// Spool is for an Origin that is slow to read again. Optional.
+	Spool *Spool
+	// First saves the Spool what precedes the earliest of these places. Readers can still read all. Optional.
+	First []stream.Target
 	// Now returns the time by the clock of the server that writes the files.
 	Now func() time.Time
 	// Warn is called for a file that may be cut off.

@@ -7,18 +7,16 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/storage/stream"
 )
 
-const (
-	// bufferSize is the size of the largest chunk. It must exceed binlog.MaxWhole.
-	bufferSize = 1 << 20
-	// pointDistance is the least distance between two points, in bytes.
-	pointDistance = 256 << 10
-)
+// bufferSize is the size of the largest chunk. It must exceed binlog.MaxWhole.
+const bufferSize = 1 << 20
 
 // file is what is known about one file.
 type file struct {
@@ -32,9 +30,14 @@ type file struct {
 	previous    gtid.Set // the transactions before the file
 
 	// verify sets these.
-	verified uint64   // the size at that time
-	end      uint64   // the last boundary
-	points   []uint32 // boundaries at which reading can begin
+	verified uint64 // the size at that time
+	end      uint64 // the last boundary
+	points   []point
+	extents  []extent  // what was copied into the spool
+	first    time.Time // of the first transaction
+	newest   time.Time // the times in a binlog are not always in order
+	openTime time.Time // of the transaction that has begun last
+	needed   bool      // see Series.needs
 	added    gtid.Set
 	closed   bool // the last event is ROTATE or STOP
 	joined   bool // the next file continues this one
@@ -55,7 +58,7 @@ func (s *Series) readHead(f *file) error {
 	if f.format != nil {
 		return nil
 	}
-	err := s.walk(f, binlog.MagicSize, func(e binlog.Effect, event []byte, _ uint64) (more bool, err error) {
+	err := s.walk(f, binlog.MagicSize, io.Discard, func(e binlog.Effect, event []byte, _ uint64) (more bool, err error) {
 		switch h := e.Header; {
 		case f.format == nil:
 			if f.description, err = binlog.ParseFormatDescription(event); err == nil {
@@ -81,18 +84,8 @@ func (s *Series) verify(i int) error {
 	if err := s.readHead(f); err != nil {
 		return err
 	}
-	if f.points == nil {
-		f.points = []uint32{binlog.MagicSize}
-	}
 	if f.verified != f.size {
-		err := s.walk(f, f.points[len(f.points)-1], func(e binlog.Effect, _ []byte, end uint64) (bool, error) {
-			if f.add(e, end) {
-				s.cfg.Progress(f.name, end, f.size)
-			}
-			return true, nil
-		})
-		s.cfg.Progress(f.name, f.size, f.size)
-		if err != nil {
+		if err := s.readGain(f); err != nil {
 			return err
 		}
 		f.verified = f.size
@@ -103,20 +96,53 @@ func (s *Series) verify(i int) error {
 	return s.join(f, s.files[i+1])
 }
 
-// add records an event, and reports whether a new point follows it. A server cannot send from beyond 4 GiB.
-func (f *file) add(e binlog.Effect, end uint64) bool {
-	if !e.Boundary {
-		return false
+// readGain checks and records the events after the last boundary that is known, and copies them into the spool.
+func (s *Series) readGain(f *file) error {
+	if f.points == nil {
+		f.points, f.end = []point{{pos: binlog.MagicSize}}, binlog.MagicSize
 	}
-	if e.Ended && !e.GTID.IsZero() {
-		f.added.Add(e.GTID)
+	from := f.end
+	if from > math.MaxUint32 {
+		from = uint64(f.pointAt(from))
 	}
-	f.end, f.closed = end, e.Header.Type == binlog.TypeRotate || e.Header.Type == binlog.TypeStop
-	if end < uint64(f.points[len(f.points)-1])+pointDistance || end > math.MaxUint32 {
-		return false
+	var copied io.Writer = io.Discard
+	spool, kept := s.cfg.Spool, extent{from: from}
+	if spool != nil {
+		copied, kept.offset = spool, spool.written
+		defer func() {
+			spool.flush()
+			kept.to = f.end
+			f.extents = append(f.extents, kept)
+		}()
 	}
-	f.points = append(f.points, uint32(end))
-	return true
+	defer s.cfg.Progress(f.name, f.size, f.size)
+	return s.walk(f, uint32(from), copied, func(e binlog.Effect, event []byte, end uint64) (bool, error) {
+		isPoint, err := f.add(e, event, end)
+		if !isPoint {
+			return true, err
+		}
+		s.cfg.Progress(f.name, end, f.size)
+		if spool != nil && !s.needs(f) {
+			spool.forget()
+			kept = extent{from: end, offset: spool.written}
+		}
+		return true, nil
+	})
+}
+
+// needs reports whether the caller may read the part of a file that is verified so far.
+func (s *Series) needs(f *file) bool {
+	f.needed = f.needed || len(s.cfg.First) == 0 || slices.ContainsFunc(s.cfg.First, func(t stream.Target) bool {
+		switch {
+		case !t.Time.IsZero():
+			since, _ := s.Timestamp(t.Time)
+			return !f.newest.Before(since)
+		case !t.GTID.IsZero():
+			return f.previous.Contains(t.GTID) || f.added.Contains(t.GTID)
+		}
+		return binlog.Position{File: f.name, Pos: f.end}.After(t.Position)
+	})
+	return f.needed
 }
 
 // join checks that nothing is missing between two files. Only a crash ends a file without ROTATE or STOP, and
@@ -143,14 +169,16 @@ func (s *Series) join(f, next *file) error {
 // visitor gets the effect of an event and the position after it. event is nil if it exceeds bufferSize.
 type visitor func(e binlog.Effect, event []byte, end uint64) (more bool, err error)
 
-// walk checks the events of a file from a boundary on. It ends silently before an incomplete event.
-func (s *Series) walk(f *file, from uint32, visit visitor) error {
+// walk checks the events of a file from a boundary on, and writes each to copied. It ends silently
+// before an incomplete event.
+func (s *Series) walk(f *file, from uint32, copied io.Writer, visit visitor) error {
 	in, err := s.open(f, from)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = in.Close() }() // it has only read
-	w := walker{in: bufio.NewReaderSize(io.LimitReader(in, int64(f.size)-int64(from)), bufferSize), pos: uint64(from)}
+	rest := io.LimitReader(in, int64(f.size)-int64(from))
+	w := walker{in: bufio.NewReaderSize(rest, bufferSize), pos: uint64(from), copied: copied}
 	if from > binlog.MagicSize {
 		_, err = w.tracker.Next(f.format)
 	}
@@ -182,6 +210,7 @@ func (s *Series) walk(f *file, from uint32, visit visitor) error {
 // walker reads and checks events.
 type walker struct {
 	in      *bufio.Reader
+	copied  io.Writer // it never fails
 	pos     uint64
 	tracker binlog.Tracker
 	hash    binlog.Hash
@@ -207,11 +236,12 @@ func (w *walker) next() (e binlog.Effect, event []byte, err error) {
 	}
 	w.hash.Reset(h.Length)
 	if len(event) == int(h.Length) {
-		_, _ = w.hash.Write(event)      // it never fails
+		_, _ = w.hash.Write(event) // it never fails
+		_, _ = w.copied.Write(event)
 		_, _ = w.in.Discard(len(event)) // these bytes are in the buffer
 	} else {
 		event = nil
-		if _, err := io.CopyN(&w.hash, w.in, int64(h.Length)); err != nil {
+		if _, err := io.CopyN(io.MultiWriter(&w.hash, w.copied), w.in, int64(h.Length)); err != nil {
 			return e, nil, err
 		}
 	}

@@ -25,6 +25,7 @@ import (
 	"kingbus/internal/recovery/undo"
 	"kingbus/internal/recovery/undo/local"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/storage/stream"
 )
 
 const withoutNodeHelp = `The command also works without a kingbus node. It then reads the binlog from a running server
@@ -61,6 +62,8 @@ type binlogOrigin struct {
 	acceptEnd    bool
 	// askedPassword means that the password is not that of an option file.
 	askedPassword bool
+	// first is local.Config.First.
+	first []stream.Target
 	// unset means that no flag, variable or file has named a node.
 	unset bool
 }
@@ -250,7 +253,7 @@ func (o *binlogOrigin) commandLine(words ...string) string {
 
 // config returns what the flags say about the files and the server.
 func (o *binlogOrigin) config() local.Config {
-	cfg := local.Config{Paths: o.paths, SearchCommand: o.searchCommand()}
+	cfg := local.Config{Paths: o.paths, First: o.first, SearchCommand: o.searchCommand()}
 	cfg.Warn = func(text string) { fmt.Fprintf(o.p.Warnings(), "warning: %s\n", cli.Printable(text)) }
 	if o.hasServer() {
 		cfg.Server = &o.server
@@ -327,6 +330,7 @@ func (o *binlogOrigin) searching(ctx context.Context, do func(searchFunc) error)
 func (o *binlogOrigin) undo(ctx context.Context, req undo.Request, w, stderr io.Writer) (plan undo.Plan, err error) {
 	shown := cli.NewProgress(stderr, "")
 	defer shown.End()
+	o.first = req.First()
 	err = o.run(ctx, true, func(u *undo.Undoer) error { return u.Run(ctx, req, receiver(w, shown, &plan)) })
 	return plan, err
 }

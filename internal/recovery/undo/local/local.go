@@ -38,6 +38,8 @@ type Config struct {
 	Node func(context.Context, lexer.TableName) ([]*schema.Table, gtid.Set, error)
 	// Known gets each definition that is read, so that none is read twice. Optional.
 	Known Definitions
+	// First is series.Config.First.
+	First []stream.Target
 	// SearchCommand is that of undo.Undoer.
 	SearchCommand string
 	// Warn is called for what may be missing.
@@ -63,6 +65,8 @@ const (
 	memoryLimit = 2 << 30
 	// diskReserve stays free, because the server's data may be on the same disk as temporary files.
 	diskReserve = 1 << 30
+	// spoolDir is not /tmp, which is often in memory. A server on this machine needs that memory.
+	spoolDir = "/var/tmp"
 )
 
 // Open returns an Undoer, whose field Search also serves searches. Only one goroutine may use them, and only
@@ -148,6 +152,10 @@ func (b *opened) openSeries(ctx context.Context) (err error) {
 	}}
 	if len(b.Paths) > 0 {
 		cfg.Origin = &series.Disk{Paths: b.Paths}
+	} else if spool, err := series.NewSpool(cmp.Or(os.Getenv("TMPDIR"), spoolDir)); err == nil {
+		// Without a spool, the server sends some bytes again, which only takes longer.
+		cfg.Spool, cfg.First = spool, b.First
+		context.AfterFunc(ctx, func() { _ = spool.Close() }) // its content is not needed any more
 	}
 	if b.files, err = series.Open(ctx, cfg); err != nil {
 		return err
