@@ -22,7 +22,7 @@ const (
 func (n *Node) searcher() *search.Searcher {
 	return &search.Searcher{
 		Binlog: n.binlog, Define: n.define, Spell: n.spell, ForeignKeys: n.foreignKeys, CatchUp: n.catchUp,
-		Memory: n.memory,
+		Commits: n.binlog.Stream.Transactions, Memory: n.memory,
 	}
 }
 

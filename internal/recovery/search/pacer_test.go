@@ -8,8 +8,8 @@ import (
 
 // TestRestFollowsCommits has the share of the time in which a search on two CPUs works, in virtual time.
 func TestRestFollowsCommits(t *testing.T) {
-	for _, c := range []struct{ perSecond, least, most time.Duration }{
-		{1, 99, 100}, {130, 45, 60}, {400, 4, 6}, {5000, 4, 6},
+	for _, c := range []struct{ perSecond, group, least, most time.Duration }{
+		{1, 1, 99, 100}, {130, 1, 75, 85}, {500, 1, 25, 35}, {800, 1, 4, 6}, {5000, 1, 4, 6}, {200, 16, 4, 6},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began, gap := time.Now(), time.Second/c.perSecond
@@ -17,7 +17,7 @@ func TestRestFollowsCommits(t *testing.T) {
 				next := make(chan struct{})
 				time.AfterFunc(gap-time.Since(began)%gap, func() { close(next) })
 				return next
-			})
+			}, func() uint64 { return uint64(time.Since(began) / gap * c.group) })
 			p.turn, p.factor = 100*time.Microsecond, 19
 			var worked time.Duration
 			for ; time.Since(began) < time.Second; worked += p.turn {
@@ -28,7 +28,8 @@ func TestRestFollowsCommits(t *testing.T) {
 				}
 			}
 			if percent := 100 * worked / time.Second; percent < c.least || percent > c.most {
-				t.Errorf("%d commits a second: the search works for %d %% of the time", c.perSecond, percent)
+				t.Errorf("%d times %d commits a second: the search works for %d %% of the time", c.perSecond, c.group,
+					percent)
 			}
 		})
 	}

@@ -61,6 +61,8 @@ type Searcher struct {
 	// Lacks is for a copy of the binlog, which cannot catch up. It returns a warning if the copy ends too early for
 	// a range of time, or "". A zero time leaves that side open. Optional.
 	Lacks func(ctx context.Context, since, until time.Time) string
+	// Commits returns how many transactions Binlog has ever got. A search rests for each new one. Optional.
+	Commits func() uint64
 	// Memory is the node's budget. With little memory left, a search decodes less of huge rows. Optional.
 	Memory *budget.Budget
 	// WithoutNode means that a command searches by itself, so that advice must not name a node.
@@ -162,7 +164,8 @@ func (s *Searcher) newRun(ctx context.Context, emit func(Line) error) *run {
 	st := s.Binlog.Brief()
 	return &run{
 		Searcher: s, ctx: ctx, emit: emit, status: st, xa: map[string]xaEnd{},
-		memory: newMemory(s.Memory, st.Source.Version), pacer: newPacer(s.Binlog.Changed), reported: time.Now(),
+		memory: newMemory(s.Memory, st.Source.Version), reported: time.Now(),
+		pacer: newPacer(s.Binlog.Changed, s.Commits),
 	}
 }
 
@@ -214,7 +217,8 @@ func (r *run) search() error {
 
 // deliver returns the matches of a part, the newest first.
 func (r *run) deliver(p *part) error {
-	for _, it := range slices.Backward(p.items) {
+	for i, it := range slices.Backward(p.items) {
+		p.items[i] = item{} // its decoded rows need more memory than the part has counted
 		matches, err := r.settleXA(it)
 		if err != nil {
 			return err

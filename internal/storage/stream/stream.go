@@ -505,6 +505,13 @@ func (s *Stream) locked() bool {
 // LinkStarted returns a channel that is closed when this node applies the start of the next link.
 func (s *Stream) LinkStarted() <-chan struct{} { return s.linkStarted.Wait() }
 
+// Transactions returns Status.Transactions.
+func (s *Stream) Transactions() uint64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.state.transactions
+}
+
 // Changed returns a channel that is closed at the next change: a new boundary, a purge, or Close.
 func (s *Stream) Changed() <-chan struct{} {
 	changed := s.changed.Wait()
