@@ -24,10 +24,11 @@ func (r *Reader) Bytes(n uint64) []byte {
 }
 
 // Uint reads a number of n bytes, at most 8, with the low byte first.
-func (r *Reader) Uint(n uint64) uint64 {
-	var b [8]byte
-	copy(b[:], r.Bytes(n))
-	return binary.LittleEndian.Uint64(b[:])
+func (r *Reader) Uint(n uint64) (v uint64) {
+	for i, b := range r.Bytes(n) {
+		v |= uint64(b) << (8 * i & 63)
+	}
+	return v
 }
 
 // High reads a number of n bytes, at most 8, with the high byte first.

@@ -13,7 +13,7 @@ import (
 
 // jsonValue returns the text of a binary JSON document, as MySQL prints it.
 func jsonValue(b []byte) Value {
-	var w jsonWriter
+	w := jsonWriter{make([]byte, 0, len(b)+len(b)/4)}
 	if !w.text(document(b), 0) || !utf8.Valid(w.out) {
 		return Value{Text: hexText(b), Inexact: inexactBytes}
 	}
@@ -88,15 +88,19 @@ func (w *jsonWriter) container(n node, depth int, s syntax) bool {
 func (w *jsonWriter) quote(b []byte) {
 	const special, letters = "\"\\\b\f\n\r\t", `"\bfnrt`
 	w.print(`"`)
-	for _, c := range b {
+	done := 0
+	for at, c := range b {
 		if c >= ' ' && c != '"' && c != '\\' {
-			w.out = append(w.out, c)
-		} else if i := strings.IndexByte(special, c); i >= 0 {
+			continue
+		}
+		w.out, done = append(w.out, b[done:at]...), at+1
+		if i := strings.IndexByte(special, c); i >= 0 {
 			w.out = append(w.out, '\\', letters[i])
 		} else {
 			w.out = fmt.Appendf(w.out, `\u%04x`, c)
 		}
 	}
+	w.out = append(w.out, b[done:]...)
 	w.print(`"`)
 }
 

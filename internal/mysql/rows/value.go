@@ -206,6 +206,9 @@ func (c *Column) integerValue(b []byte) Value {
 // (my_gcvt in strings/dtoa.cc).
 func appendFloat(dst []byte, f float64, bits int) []byte {
 	const maxZeros = 15
+	if size := math.Abs(f); size >= 1e-14 && size < 1e14 { // far from the limits, the exponent does not matter
+		return strconv.AppendFloat(dst, f, 'f', -1, bits)
+	}
 	text := strconv.FormatFloat(f, 'e', -1, bits)
 	mantissa, power, finite := strings.Cut(text, "e")
 	if !finite {

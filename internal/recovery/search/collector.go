@@ -83,6 +83,7 @@ func (c *collector) result() *found {
 	m.Connection = c.tx.Connection
 	f := c.found
 	c.found = c.newFound()
+	c.found.raw, f.raw = f.raw[:0], slices.Clone(f.raw)
 	f.match.Position, f.match.End, f.match.Time, f.gtid = c.tx.Position, c.tx.End, c.tx.Time, c.tx.GTID
 	return &f
 }

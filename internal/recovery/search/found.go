@@ -93,7 +93,7 @@ func (f *found) addRows(v *view, e *scan.Event, n uint64, show int) {
 	s := sample{v, i, len(f.raw), len(f.raw) + len(e.Data), e.Checksum, show}
 	switch {
 	case show == 0:
-	case s.to <= maxRaw:
+	case s.to <= maxRaw, uint64(show) == n && s.to+f.text <= f.limits.text: // all its rows would be larger as text
 		f.samples, f.raw = append(f.samples, s), append(f.raw, e.Data...)
 	default:
 		f.decodeSamples()

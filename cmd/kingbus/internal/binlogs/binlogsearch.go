@@ -1,16 +1,19 @@
 package binlogs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os/signal"
+	"runtime/debug"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
@@ -71,8 +74,9 @@ is 8 if matches may be missing for that reason, or because the source cannot con
 kingbus has its newest transactions. It is 1 if the node fails or stops during the search, and 0
 for a complete search, even if nothing matches.
 
-While the node receives new transactions, a search leaves most of the CPU to them, and so is
-slower. A node runs at most two searches at a time, and they count against its memory-limit.
+On a node with fewer than eight CPUs, a search pauses for each new commit, and so is slower at
+a busy source. A node runs at most two searches at a time, and they count against its
+memory-limit.
 
 ` + withoutNodeHelp + `
 
@@ -164,9 +168,12 @@ func runSearch(
 ) (done search.Summary, err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	origin.first = req.First()
+	// A search keeps little memory, but makes much garbage.
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	err = c.searching(ctx, func(find searchFunc) (err error) {
 		if out.asJSON || origin.given("limit") || len(req.GTIDs) > 0 || !req.MatchesRows() {
-			done, err = find(req, out.line)
+			done, err = printBeside(find, req, out.line)
 			return err
 		}
 		list := largest{out: out, began: time.Now()}
@@ -180,6 +187,31 @@ func runSearch(
 		return err
 	})
 	return done, err
+}
+
+// printBeside prints the lines of a search on another CPU, because printing all rows takes as long as finding them.
+func printBeside(find searchFunc, req search.Request, show func(search.Line) error) (search.Summary, error) {
+	const waiting = 8 // lines, each of which can have some megabytes of rows
+	lines := make(chan search.Line, waiting)
+	printer, ctx := errgroup.WithContext(context.Background())
+	printer.Go(func() error {
+		for l := range lines {
+			if err := show(l); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	done, err := find(req, func(l search.Line) error {
+		select {
+		case lines <- l:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	})
+	close(lines)
+	return done, cmp.Or(printer.Wait(), err)
 }
 
 // searchExit returns the error for the end of a search, with its exit code.

@@ -2,6 +2,7 @@ package binlogs
 
 import (
 	"cmp"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 	"unicode/utf16"
+	"unicode/utf8"
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/recovery/search"
@@ -53,11 +55,7 @@ func (o *searchOutput) line(l search.Line) error {
 	var text string
 	switch {
 	case o.asJSON:
-		b, err := json.Marshal(l)
-		if err != nil {
-			return err
-		}
-		text = printableJSON(b) + "\n"
+		return json.NewEncoder(printableJSON{o.Stdout}).Encode(l)
 	case l.Match != nil:
 		text, o.table = o.match(l.Match), ""
 	case l.Rows != nil:
@@ -72,19 +70,37 @@ func (o *searchOutput) line(l search.Line) error {
 	return err
 }
 
-// printableJSON escapes the characters in JSON that could drive a terminal.
-func printableJSON(b []byte) string {
-	var out strings.Builder
-	for _, r := range string(b) {
-		if strconv.IsPrint(r) {
-			out.WriteRune(r)
+// printableJSON is a writer that escapes the characters in JSON that could drive a terminal.
+type printableJSON struct{ io.Writer }
+
+// Write takes a line from an encoder, which has escaped the characters below a space.
+func (w printableJSON) Write(line []byte) (int, error) {
+	var out []byte
+	done := 0
+	for i := 0; i < len(line); i++ {
+		const ones = 0x0101010101010101
+		for ; i+8 < len(line); i += 8 { // skips eight characters at a time, unless one is above ~
+			if word := binary.LittleEndian.Uint64(line[i:]); (word|(word+ones))&(0x80*ones) != 0 {
+				break
+			}
+		}
+		if line[i] <= '~' {
 			continue
 		}
-		for _, unit := range utf16.AppendRune(nil, r) {
-			fmt.Fprintf(&out, `\u%04x`, unit)
+		r, size := utf8.DecodeRune(line[i:])
+		if !strconv.IsPrint(r) {
+			out, done = append(out, line[done:i]...), i+size
+			for _, unit := range utf16.AppendRune(nil, r) {
+				out = fmt.Appendf(out, `\u%04x`, unit)
+			}
 		}
+		i += size - 1
 	}
-	return out.String()
+	if done == 0 {
+		return w.Writer.Write(line)
+	}
+	_, err := w.Writer.Write(append(out, line[done:]...))
+	return len(line), err
 }
 
 func summaryText(s *search.Summary) string {
@@ -222,8 +238,11 @@ func valueAt(image []search.Value, i int) string {
 
 // clipped returns at most width characters of a text, and marks the end if something is missing.
 func clipped(text string, width int, cut bool) string {
-	if runes := []rune(text); len(runes) > width {
-		text, cut = string(runes[:width]), true
+	for at := range text {
+		if width--; width < 0 {
+			text, cut = text[:at], true
+			break
+		}
 	}
 	if cut {
 		text += "…"
