@@ -63,6 +63,7 @@ func Phases() []Phase {
 		{"grants", "a dump with table grants, beside a whole one", nil, (*bench).grants},
 		{"reads", "read a table through kingbus", nil, (*bench).reads},
 		{"search", "search the binlog, and commit meanwhile", []string{smallSet}, (*bench).search},
+		{"without-node", "search and undo with --server, and all rows as JSON", nil, (*bench).withoutNode},
 		{"undo", "undo a DELETE of a million rows", nil, (*bench).undo},
 		{"backup", "store and fetch a backup, beside tar, zstd and age", nil, (*bench).backup},
 		{"restore", "a whole restore, beside a dump and mysqlbinlog", nil, (*bench).restore},
@@ -88,7 +89,8 @@ type Config struct {
 	Only    []string // phases; all of them if empty
 	Quick   bool     // a tenth of the data, to check that everything works
 	Fresh   bool     // generate the binlogs again
-	// Baseline is the binary of 0.9.0 for the phase drain. If it is empty, that phase builds it.
+	// Baseline is the binary of 0.9.0 for the phase drain. If it is empty, that phase builds it. Otherwise, it also
+	// takes turns with the peers on MySQL.
 	Baseline string
 	// Rounds is the number of rounds of each interruption. If it is 0, each has its own number.
 	Rounds int

@@ -32,15 +32,31 @@ const (
 func (t *trio) withMySQLPeers(ctx context.Context, f func([]peer) error) error {
 	// A change of source-syncs takes seconds, so that setting has a trio of its own.
 	starts := []setUp{(*trio).startWithoutBinlogSync, startGroup(fastestCommits...), startGroup(fastestAfter...)}
+	if t.b.cfg.Baseline != "" {
+		starts = append(starts, (*trio).startBaseline)
+	}
 	return t.b.withTrios(ctx, starts, func(all []*trio) error {
-		return f([]peer{
+		peers := []peer{
 			{name: "kingbus", trio: t},
 			{name: "kingbus without binlog sync", trio: all[0], skips: skipsAtSource},
 			{name: "group", trio: all[1]},
 			{name: "group without binlog sync", trio: all[1], skips: skipsAtAll},
 			{name: "group with AFTER", trio: all[2], session: "SET group_replication_consistency = 'AFTER'"},
-		})
+		}
+		for _, old := range all[3:] {
+			peers = append(peers, peer{name: "kingbus 0.9.0", trio: old})
+		}
+		return f(peers)
 	})
+}
+
+// startBaseline makes the production set-up with Config.Baseline.
+func (t *trio) startBaseline(ctx context.Context) (err error) {
+	defer func(binary string) { t.b.cfg.Kingbus = binary }(t.b.cfg.Kingbus)
+	if t.b.cfg.Kingbus, err = t.b.baselineBinary(ctx); err != nil {
+		return err
+	}
+	return startLedBy(0)(t, ctx)
 }
 
 // startWithoutBinlogSync makes the production set-up with source-syncs=innodb, and waits until kingbus has applied

@@ -9,11 +9,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/recovery/search"
 	"kingbus/test/kit/launch"
+	"kingbus/test/kit/mysqltest"
 )
 
 // search compares `kingbus binlog search` with `mysqlbinlog -v | grep` on the same files. Then it
@@ -84,33 +88,39 @@ func (b *bench) searchSet(ctx context.Context, k *kingbus, src *origin, name, fi
 	return nil
 }
 
-// grepSet records how fast mysqlbinlog and grep find the updates of a table. mysqlbinlog prints no
-// base64, which makes it faster.
+// grepSet records how fast mysqlbinlog and grep find the updates of a table.
 func (b *bench) grepSet(ctx context.Context, src *origin) error {
-	args := []string{"-v", "--base64-output=DECODE-ROWS"}
+	var paths []string
 	for _, name := range src.files {
-		args = append(args, filepath.Join(src.dir, name))
+		paths = append(paths, filepath.Join(src.dir, name))
 	}
+	f, err := grep(ctx, src.inst, paths, "### UPDATE `bench`.`orders`")
+	if f.bytes = src.bytes; err == nil {
+		b.recordFlow("mysqlbinlog", f)
+	}
+	return err
+}
+
+// grep lets mysqlbinlog and grep count the lines with a text. mysqlbinlog prints no base64, which makes it faster.
+func grep(ctx context.Context, inst *mysqltest.Instance, paths []string, text string) (f flow, err error) {
 	from, to, err := os.Pipe()
 	if err != nil {
-		return err
+		return f, err
 	}
-	decode := src.inst.Tool(ctx, "mysqlbinlog", args...)
-	grep := exec.CommandContext(ctx, "grep", "-a", "-F", "### UPDATE `bench`.`orders`")
-	decode.Stdout, grep.Stdin, grep.Stdout, grep.Env = to, from, new(bytes.Buffer), []string{"LC_ALL=C"}
-	if err := errors.Join(grep.Start(), from.Close()); err != nil {
-		return errors.Join(err, to.Close())
+	decode := inst.Tool(ctx, "mysqlbinlog", append([]string{"-v", "--base64-output=DECODE-ROWS"}, paths...)...)
+	count := exec.CommandContext(ctx, "grep", "-a", "-c", "-F", text)
+	decode.Stdout, count.Stdin, count.Stdout, count.Env = to, from, new(bytes.Buffer), []string{"LC_ALL=C"}
+	if err := errors.Join(count.Start(), from.Close()); err != nil {
+		return f, errors.Join(err, to.Close())
 	}
-	took, err := timed(decode)
-	if err := errors.Join(err, to.Close(), grep.Wait()); err != nil {
-		return err
+	f.took, err = timed(decode)
+	if err := errors.Join(err, to.Close(), count.Wait()); err != nil {
+		return f, err
 	}
-	var cpu time.Duration
-	for _, p := range []*os.ProcessState{decode.ProcessState, grep.ProcessState} {
-		cpu += p.UserTime() + p.SystemTime()
+	for _, p := range []*os.ProcessState{decode.ProcessState, count.ProcessState} {
+		f.cpu += p.UserTime() + p.SystemTime()
 	}
-	b.recordFlow("mysqlbinlog", flow{src.bytes, took, cpu})
-	return nil
+	return f, nil
 }
 
 // moreRows writes about 10 MB of binlog. The table does not grow.
@@ -146,8 +156,58 @@ func (b *bench) commitsDuringSearch(ctx context.Context) error {
 				b.figures.add(name+", p99", millis, took.quantile(0.99))
 			}
 		}
-		return nil
+		return b.searchBesideCommits(ctx, a)
 	})
+}
+
+// searchBesideCommits times the search for a value, while clients commit at a fixed rate.
+func (b *bench) searchBesideCommits(ctx context.Context, a *arrangement) error {
+	const clients, perSecond = 4, 500
+	w, err := b.openCommitters(ctx, a.source, clients)
+	if err != nil {
+		return err
+	}
+	defer w.close()
+	files, err := a.source.BinlogFiles(ctx)
+	if err != nil {
+		return err
+	}
+	var paths []string
+	for _, f := range files {
+		paths = append(paths, filepath.Join(a.source.DataDir, f.Name))
+	}
+	beside := func(name string, job func() (time.Duration, error)) func() error {
+		return func() error {
+			var commits series
+			var ended atomic.Bool
+			var writer errgroup.Group
+			writer.Go(func() error {
+				for {
+					took, err := w.atRate(ctx, insertRow(smallRow), perSecond)
+					if commits = append(commits, took...); err != nil || ended.Load() {
+						return err
+					}
+				}
+			})
+			took, err := job()
+			ended.Store(true)
+			if err = errors.Join(err, writer.Wait()); err != nil {
+				return err
+			}
+			b.figures.add("busy, "+name, millis, milliseconds(took))
+			b.figures.add("busy, commit p99, "+name, millis, commits.quantile(0.99))
+			return nil
+		}
+	}
+	return alternate(b.cfg.Runs,
+		beside("no search", func() (time.Duration, error) { return b.commitSpan(), sleep(ctx, b.commitSpan()) }),
+		beside("kingbus", func() (time.Duration, error) {
+			return timed(a.nodes[0].command(ctx, "binlog", "search", "--table", "app.nowhere", "--where", "@1=42"))
+		}),
+		beside("mysqlbinlog", func() (time.Duration, error) {
+			f, err := grep(ctx, a.source, paths, "###   @1=42")
+			return f.took, err
+		}))
 }
 
 // turnWithSearch is a turn during which the node searches all rows for a value that none has.
