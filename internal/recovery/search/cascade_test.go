@@ -97,7 +97,8 @@ func TestCascadesFromParents(t *testing.T) {
 	}
 }
 
-// TestCascadesWithoutSource: unknown keys leave a search complete, and a plain listing does not ask for them.
+// TestCascadesWithoutSource: keys that cannot be read leave a search incomplete, but a plain listing does not ask for
+// them.
 func TestCascadesWithoutSource(t *testing.T) {
 	s := &Searcher{Binlog: changedParent("delete", 0), Define: defineBlobs}
 	if got := find(t, s, Request{Rows: 1}, true); got.Incomplete {
@@ -105,8 +106,43 @@ func TestCascadesWithoutSource(t *testing.T) {
 	}
 	s.ForeignKeys = func(context.Context) ([]schema.ForeignKey, error) { return nil, errors.New("it is down") }
 	for rows, asks := range []bool{false, true} {
-		if got := find(t, s, Request{Rows: rows}, true); got.Incomplete || got.has(NoteCascade) != asks {
+		if got := find(t, s, Request{Rows: rows}, true); got.Incomplete != asks || got.has(NoteCascade) != asks {
 			t.Errorf("with %d rows: %+v", rows, got.notes)
+		}
+	}
+}
+
+// TestDroppedKey: the source has no foreign key now.
+func TestDroppedKey(t *testing.T) {
+	const drop = "ALTER TABLE d.freed DROP FOREIGN KEY fk"
+	for _, c := range []struct {
+		history, table string
+		want           bool
+	}{
+		{"delete;" + drop, "d.freed", true},
+		{"delete;" + drop + ";delete", "d.fr*", true},
+		{"delete;" + drop, "d.other", false},
+		{"delete;" + drop, "", false}, // it lists the delete
+		{drop + ";delete", "d.freed", false},
+		{"delete;ALTER TABLE d.freed DROP INDEX i", "d.freed", false},
+	} {
+		w := binlogtest.Writer{UUID: gtid.UUID{1}, Time: 1}
+		data := w.Begin([]byte(binlog.Magic))
+		for step := range strings.SplitSeq(c.history, ";") {
+			if step == "delete" {
+				data = w.Change(data, "parent", binlog.TypeDeleteRows, []byte("a"))
+			} else {
+				data = w.Execute(data, step)
+			}
+		}
+		for _, frame := range []int{0, 1} {
+			s := &Searcher{Define: defineBlobs}
+			s.Binlog = &scantest.Binlog{Files: [][]byte{data, w.Begin([]byte(binlog.Magic))}, Frame: frame}
+			s.ForeignKeys = func(context.Context) ([]schema.ForeignKey, error) { return nil, nil }
+			got := find(t, s, Request{Filter: Filter{Tables: strings.Fields(c.table)}}, true)
+			if got.Incomplete != c.want || got.has(NoteCascade) != c.want {
+				t.Errorf("%+v, frames of %d: got %+v", c, frame, got.notes)
+			}
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"kingbus/internal/base/input"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
@@ -31,6 +32,11 @@ type hints struct {
 	fits   bool
 	asked  map[lexer.TableName]definition
 	down   error // why the source is not asked, or nil
+	// drop is the newest DDL that may have dropped a foreign key of a table which the filter selects.
+	drop struct {
+		alteration
+		table string
+	}
 }
 
 // activity has the newest changes of a table whose cascades the binlog would lack.
@@ -39,11 +45,19 @@ type activity struct{ deleted, updated newest }
 // newest is the newest change of one kind.
 type newest struct {
 	scan.Transaction
-	unread scan.Range // a skipped frame with a newer change, or zero
+	unread scan.Range      // a skipped frame with a newer change, or zero
+	oldest binlog.Position // of the oldest such change, or of its frame
+}
+
+func (n *newest) reach(at binlog.Position) {
+	if n.oldest.File == "" || n.oldest.After(at) {
+		n.oldest = at
+	}
 }
 
 // skipped notes that a frame has such a change. It gets the newest frame first.
 func (n *newest) skipped(frame scan.Range) {
+	n.reach(frame.From)
 	if n.Position.File == "" && n.unread.From.File == "" {
 		n.unread = frame
 	}
@@ -70,8 +84,11 @@ func (a *activity) add(tx *scan.Transaction, e *scan.Event) {
 	if e.Change == rows.Update {
 		last = &a.updated
 	}
-	if e.Change != rows.Insert && !e.Undone && rows.HidesCascades(e.Data, e.Table.MariaDB) &&
-		(last.Position.File == "" || tx.Position.After(last.Position)) {
+	if e.Change == rows.Insert || e.Undone || !rows.HidesCascades(e.Data, e.Table.MariaDB) {
+		return
+	}
+	last.reach(tx.Position)
+	if last.Position.File == "" || tx.Position.After(last.Position) {
 		last.Transaction = *tx
 	}
 }
@@ -106,8 +123,11 @@ func (r *run) explanations() (list []Note) {
 			list = append(list, r.cascades(names)...)
 		}
 	}
-	if mayCascade && !slices.ContainsFunc(list, func(n Note) bool { return n.Code == NoteCascade && n.Incomplete }) {
-		list = append(list, r.cascadeFromParents(seen)...)
+	warned := func(n Note) bool { return n.Code == NoteCascade && n.Incomplete }
+	for _, further := range []func([]lexer.TableName) []Note{r.cascadeFromParents, r.dropped} {
+		if mayCascade && !slices.ContainsFunc(list, warned) {
+			list = append(list, further(seen)...)
+		}
 	}
 	return list
 }
