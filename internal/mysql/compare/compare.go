@@ -250,7 +250,7 @@ func (r *run) finish(ctx context.Context, t *table) error {
 		return nil
 	}
 	if t.doubt == "" && t.skipped == "" {
-		now, err := r.define(ctx, t.TableName)
+		now, err := r.define(ctx, t.TableName, t.definitions)
 		if err == nil && !t.definitions.same(now) {
 			err = errDDL
 		}

@@ -23,6 +23,8 @@ type definitions struct {
 	tables [2]*schema.Table
 	// created shows that another table has taken the name, as at the end of an online migration.
 	created [2]string
+	// texts are those of SHOW CREATE TABLE from before the tables were read, or "".
+	texts [2]string
 	// rows is the source's estimate.
 	rows uint64
 }
@@ -32,13 +34,25 @@ func about(n lexer.TableName) string {
 	return " WHERE table_schema = " + instance.Literal(n.Schema) + " AND table_name = " + instance.Literal(n.Table)
 }
 
-func (r *run) define(ctx context.Context, n lexer.TableName) (*definitions, error) {
+// define reads the definitions of a table. before may be nil. Otherwise, define takes a table from there if its text
+// is the same, because to read a definition takes longer than to compare a small table.
+func (r *run) define(ctx context.Context, n lexer.TableName, before *definitions) (*definitions, error) {
 	d := &definitions{}
 	return d, r.both(func(s *session) (err error) {
 		if !s.state.Grants.OnTable("SELECT", n.Schema, n.Table) { // the server would hide the table, or columns
 			return doubtf("%s lacks SELECT on the whole table at the %s", s.state.Account, s.role())
 		}
-		d.tables[s.side], err = schema.ReadColumns(ctx, s, n.Schema, n.Table)
+		switch res, err := s.Query(ctx, "SHOW CREATE TABLE "+n.Quoted()); {
+		case err == nil && len(res.Rows) == 1 && len(res.Rows[0]) == 2:
+			d.texts[s.side] = string(res.Rows[0][1])
+		case err != nil && !errors.As(err, new(unverifiedError)): // the server may lack the table
+			return err
+		}
+		if text := d.texts[s.side]; before != nil && text != "" && text == before.texts[s.side] {
+			d.tables[s.side] = before.tables[s.side]
+		} else {
+			d.tables[s.side], err = schema.ReadColumns(ctx, s, n.Schema, n.Table)
+		}
 		if errors.Is(err, schema.ErrNotFound) {
 			return nil
 		}

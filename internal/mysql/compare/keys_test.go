@@ -137,3 +137,29 @@ func checkKeys(t *testing.T, s *session, name lexer.TableName) error {
 	}
 	return nil
 }
+
+func TestDense(t *testing.T) {
+	for _, c := range []struct {
+		dataType   string
+		history    bool
+		after, end key
+		rows       uint64
+		want       bool
+	}{
+		{dataType: "int", after: key{"-50"}, end: key{"50"}, rows: 50, want: true},
+		{dataType: "int", after: key{"-50"}, end: key{"50"}, rows: 49},
+		{dataType: "smallint", after: key{"00008"}, end: key{"00010"}, rows: 2, want: true},
+		{dataType: "int", end: key{"50"}, rows: 50},
+		{dataType: "int", after: key{"0"}, rows: 50},
+		{dataType: "int", after: key{"1", "1"}, end: key{"2", "1"}, rows: 50},
+		{dataType: "int", history: true, after: key{"0"}, end: key{"50"}, rows: 50},
+		{dataType: "decimal", after: key{"0"}, end: key{"50"}, rows: 50},
+		{dataType: "varchar", after: key{"0"}, end: key{"50"}, rows: 50},
+		{dataType: "bigint", after: key{"9223372036854775800"}, end: key{"9223372036854775805"}, rows: 5},
+	} {
+		l := layout{key: []schema.Column{{DataType: c.dataType}}, history: c.history}
+		if got := l.dense(c.after, c.end, c.rows); got != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}

@@ -87,6 +87,7 @@ type layout struct {
 	columns, key []schema.Column
 	// current names the table. from also has its history, and its index.
 	current, from string
+	history       bool
 	// keys selects the key, and order sorts by it.
 	keys, order string
 	// row is the hash of a row. cells has that of each column, and may end with row.
@@ -105,7 +106,8 @@ func newLayout(n lexer.TableName, d *definitions) *layout {
 		l.cells = append(l.cells, hash(fields[i]))
 	}
 	l.row, l.from = hash(fields...), l.current
-	if hasHistory(t) && hasHistory(d.tables[replica]) {
+	l.history = hasHistory(t) && hasHistory(d.tables[replica])
+	if l.history {
 		l.from += " FOR SYSTEM_TIME ALL"
 		l.cells = append(l.cells, l.row) // the sums of single columns miss values that two versions have swapped
 	}
@@ -143,6 +145,22 @@ func (k key) id() string {
 		id = append(append(strconv.AppendInt(id, int64(len(value)), 10), ':'), value...)
 	}
 	return string(id)
+}
+
+// integer returns a key that is one integer, and has at most one row. The sum of two such numbers cannot overflow.
+func (l *layout) integer(k key) (n int64, ok bool) {
+	if len(k) != 1 || l.history || !strings.HasSuffix(l.key[0].DataType, "int") {
+		return 0, false
+	}
+	n, err := strconv.ParseInt(k[0], 10, 62)
+	return n, err == nil
+}
+
+// dense reports whether a chunk has a row for at least every second value of an integer key.
+func (l *layout) dense(after, end key, rows uint64) bool {
+	from, hasFrom := l.integer(after)
+	to, hasTo := l.integer(end)
+	return hasFrom && hasTo && uint64(to-from) <= 2*rows
 }
 
 var numeral = regexp.MustCompile(`^-?\d+(\.\d+)?(e[-+]?\d+)?$`)

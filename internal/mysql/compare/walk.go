@@ -27,7 +27,7 @@ var errTooManyRows = errors.New("too many rows have the same key")
 // walk reads a table, and notes its suspects.
 func (r *run) walk(ctx context.Context, t *table) (err error) {
 	r.Progress(t.progress, 0, 0)
-	if t.definitions, err = r.define(ctx, t.TableName); err != nil {
+	if t.definitions, err = r.define(ctx, t.TableName, nil); err != nil {
 		return err
 	}
 	if t.skipped = t.definitions.skipped(); t.skipped != "" {
@@ -120,23 +120,16 @@ type walker struct {
 	most int
 	// guide is the side that says where a chunk ends. It changes if the other one has too many rows there.
 	guide int
+	// dense means that the last chunk had a row for at least every second value of an integer key.
+	dense bool
 }
 
 // chunk compares the next chunk, and returns its suspects. After an error, the chunk is still to do.
 func (w *walker) chunk(ctx context.Context) (suspects []*suspect, err error) {
 	l, where := w.table.layout, w.table.layout.beyond(">", w.after)
-	query := fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d,1",
-		l.keys, l.from, where, l.order, w.table.chunk-1)
-	last, err := w.run.servers[w.guide].rows(ctx, len(l.key), query)
+	end, err := w.end(ctx, where)
 	if err != nil {
 		return nil, err
-	}
-	var end key
-	if len(last) > 0 {
-		end = keyIn(last[0], len(l.key))
-	}
-	if end != nil && end.id() == w.after.id() {
-		return nil, doubtf("the %s does not keep the order of its key", roles[w.guide])
 	}
 	where += " AND " + l.beyond("<=", end)
 	var sums [2]cells
@@ -154,9 +147,34 @@ func (w *walker) chunk(ctx context.Context) (suspects []*suspect, err error) {
 		return nil, err
 	}
 	w.table.Rows += sums[source][0]
+	w.dense = l.dense(w.after, end, sums[source][0])
 	w.after, w.ended = end, end == nil
-	w.table.chunk = max(1, min(w.most, int(time.Duration(w.table.chunk)*chunkTime/max(took, chunkTime/4))))
+	most := w.most
+	if 2*max(sums[source][0], sums[replica][0]) < uint64(w.table.chunk) { // a gap says nothing about larger chunks
+		most = w.table.chunk
+	}
+	w.table.chunk = max(1, min(most, int(time.Duration(w.table.chunk)*chunkTime/max(took, chunkTime/4))))
 	return suspects, nil
+}
+
+// end returns the last key of the next chunk, or nil if that has all rows in where. To find it, the guide reads the
+// chunk while the other server waits. A dense key needs no such read: n values of it have at most n rows.
+func (w *walker) end(ctx context.Context, where string) (key, error) {
+	l := w.table.layout
+	if n, ok := l.integer(w.after); ok && w.dense {
+		return key{strconv.FormatInt(n+int64(w.table.chunk), 10)}, nil
+	}
+	query := fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d,1",
+		l.keys, l.from, where, l.order, w.table.chunk-1)
+	last, err := w.run.servers[w.guide].rows(ctx, len(l.key), query)
+	if err != nil || len(last) == 0 {
+		return nil, err
+	}
+	end := keyIn(last[0], len(l.key))
+	if end.id() == w.after.id() {
+		return nil, doubtf("the %s does not keep the order of its key", roles[w.guide])
+	}
+	return end, nil
 }
 
 // both is run.both, and makes a server that has failed the guide.

@@ -101,6 +101,9 @@ func keyedShapes(maria bool) map[string]shape {
 		"prefix":       {"(k VARCHAR(99), n INT, v INT, PRIMARY KEY (k(4)))", "CONCAT(n, ' and more')"},
 		"generated":    {"(k INT PRIMARY KEY, n INT, v INT, a INT AS (v + 1) STORED, b INT AS (v + 2) VIRTUAL)", "n"},
 		"partitioned":  {plain + " PARTITION BY HASH (k) PARTITIONS 3", "n"},
+		"top":          {"(k SMALLINT PRIMARY KEY, n INT, v INT)", "32768 - n"},
+		"unsigned":     {"(k BIGINT UNSIGNED PRIMARY KEY, n INT, v INT)", "9223372036854775207 + CAST(n AS UNSIGNED)"},
+		"gap":          {plain, "IF(n > 600, n * 1000, n - 550)"},
 		"myisam":       {plain + " ENGINE = MyISAM", "n"},
 		"o`d'd. \\ %é": {"(k INT, n INT, v INT, `a``,'?` INT DEFAULT 1, PRIMARY KEY (`a``,'?`, k))", "n"},
 	}
@@ -138,6 +141,8 @@ func output(t *testing.T, s *site) {
 	s.compare(t, 4, "r1", "--show-values", "--table=orders").want(t, 4,
 		"state (db1: 'secret', r1: NULL), note (db1: '[1]', r1: '[2]'), b (db1: 0xff, r1: 0x61)")
 	s.compare(t, 0, "r1", "--exclude=d.ord*", "--max-load=8").want(t, 0, "in the selected tables: 1 table equal")
+	// Without --max-load, it also reads the load of the servers.
+	s.ask(t, "server", "compare", "r1", "--table=d.other", "--password-file", filepath.Join(s.dir, "backup.pw"))
 	s.compare(t, 2, "r1", "--table=d.other,d.typo").want(t, 2, `"d.typo" matches no table`)
 	s.compare(t, 2, "r1", "--exclude=*").want(t, 2, "leaves no table")
 	s.compare(t, 2, "r1", "--max-load=0").want(t, 2, "from 1 to 100")
@@ -323,7 +328,7 @@ func swappedNames(t *testing.T, s *site) {
 		s.write(t, "DROP TABLE IF EXISTS d.a, d.z; CREATE TABLE d.a (id INT PRIMARY KEY, v INT) ENGINE = "+engine+
 			"; CREATE TABLE d.z LIKE d.a; INSERT INTO d.a VALUES (1, 0); INSERT INTO d.z VALUES (1, 0)")
 		s.plant(t, "UPDATE d.z SET v = 1")
-		cmd, end := s.startFrozenAt(t, "FROM `d`.`m` FORCE", "r1", "--max-load=4")
+		cmd, end := s.startFrozenAt(t, "FROM `d`.`m` FORCE", "r1", "--max-load=3")
 		s.write(t, "RENAME TABLE d.a TO d.tmp, d.z TO d.a, d.tmp TO d.z")
 		must(t, cmd.Process.Signal(syscall.SIGCONT))
 		end().want(t, 4, "different   d.a: 1 row", "2 tables equal, 1 different, 0 unverified")
