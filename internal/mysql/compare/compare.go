@@ -37,8 +37,11 @@ type Config struct {
 	Select func(all []lexer.TableName) ([]lexer.TableName, error)
 	// Named means that the operator has named the tables. Only then is an account enough that cannot read all.
 	Named bool
-	// MaxLoad is the percentage of the time in which a statement may run. 0 and 100 set no limit.
+	// MaxLoad is the percentage of the time in which a statement may run, where 100 sets no limit. With 0, it
+	// follows the load: it is 100 while both servers are known to be idle, and GentleLoad otherwise.
 	MaxLoad int
+	// Watchers are the users with which kingbus watches the servers. Their statements are no load.
+	Watchers []string
 	// Wait limits each wait for the replica. It is DefaultWait if it is 0.
 	Wait time.Duration
 	// Values adds the values of the columns that differ to the result.
@@ -69,6 +72,10 @@ type run struct {
 	replaced map[lexer.TableName]bool
 	// renamed means that a server has run a statement that can rename a table.
 	renamed bool
+	// gauge has got a number of readings, the last one at lastReading.
+	gauge       gauge
+	readings    int
+	lastReading time.Time
 }
 
 // Run compares the servers. It returns an error only if it cannot begin. If it has to stop later, also because ctx
@@ -212,6 +219,9 @@ func (s *session) tables(ctx context.Context) (names []lexer.TableName, err erro
 // compare returns an error if the comparison has to stop.
 func (r *run) compare(ctx context.Context, tables []table) error {
 	if err := r.both(func(s *session) error { return s.limitStatements(ctx, statementLimit) }); err != nil {
+		return err
+	}
+	if err := r.followLoad(ctx); err != nil {
 		return err
 	}
 	for i := range tables {

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,12 +59,13 @@ func (r *run) pause(ctx context.Context, d time.Duration) error {
 // rest pauses for as long as MaxLoad demands after the statements so far. A busy server answers more slowly, and so
 // it gets longer pauses.
 func (r *run) rest(ctx context.Context) error {
+	if err := r.followLoad(ctx); err != nil {
+		return err
+	}
 	busy := max(r.servers[source].busy, r.servers[replica].busy)
 	r.servers[source].busy, r.servers[replica].busy = 0, 0
-	if r.MaxLoad <= 0 {
-		return r.pause(ctx, 0)
-	}
-	return r.pause(ctx, busy*time.Duration(100-r.MaxLoad)/time.Duration(r.MaxLoad))
+	load := time.Duration(cmp.Or(r.MaxLoad, r.gauge.maxLoad()))
+	return r.pause(ctx, busy*(100-load)/load)
 }
 
 // await polls until done returns true. what names the condition for the operator.

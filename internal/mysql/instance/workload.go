@@ -98,6 +98,20 @@ func ReadWorkload(ctx context.Context, c Conn) (w Workload, err error) {
 	return w, err
 }
 
+// RunningUsers returns the user of each other client whose statement works now, or waits for anything but the end of
+// SLEEP or GET_LOCK. Without PROCESS, it sees only the reader's account.
+func RunningUsers(ctx context.Context, c Conn) (users []string, _ error) {
+	const show = "SHOW PROCESSLIST"
+	rows, err := Rows(ctx, c, show)
+	for _, row := range rows {
+		idle := row["Command"] == "Sleep" || row["State"] == "User sleep" || row["State"] == "User lock"
+		if session, client := sessionOf(row); client && !idle && row["Info"] != show {
+			users = append(users, session.User)
+		}
+	}
+	return users, err
+}
+
 // UserLockHolders returns the ID of the holder of each Process.UserLock, for up to 100 names. It needs no privilege.
 func (w Workload) UserLockHolders(ctx context.Context, c Conn) (map[string]string, error) {
 	const most = 100

@@ -42,12 +42,13 @@ a run that has failed, and runs that have ceased.
 
 Without NAME, the command takes the replica whose last full comparison is the oldest.
 
+Without --max-load, it runs at full speed while both servers are idle. It works for only 8 % of
+the time while applications use either server, while the replica is behind, and if the account
+lacks PROCESS, which shows the load. With --if-older-than, the default is always 8 %.
+
 It logs in to both servers with the backup's account, or with --user. The account needs SELECT
 on all tables, and BINLOG MONITOR on MariaDB. "kingbus server prepare --backup-password-file"
 grants that.`
-
-// defaultMaxLoad leaves the application nine tenths of its rate, even if both servers share two cores with it.
-const defaultMaxLoad = 8
 
 // comparing is one run of `kingbus server compare`.
 type comparing struct {
@@ -88,7 +89,7 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
   kingbus server compare r1 --user dba --table 'shop.*' --exclude shop.sessions`,
 		Args: cobra.MaximumNArgs(1),
 	}
-	r := &comparing{p: p, cfg: compare.Config{Wait: compare.DefaultWait, MaxLoad: defaultMaxLoad}}
+	r := &comparing{p: p, cfg: compare.Config{Wait: compare.DefaultWait}}
 	flags := cmd.Flags()
 	flags.StringVar(&r.login.User, "user", cli.BackupUser, "account at both servers")
 	flags.StringVar(&r.passwordFile, "password-file", "",
@@ -99,7 +100,8 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 		"compare only these tables: `SCHEMA.TABLE` or TABLE, with * and ? as wildcards; can be repeated")
 	flags.StringArrayVar(&r.exclude, "exclude", nil, "leave out these tables: `SCHEMA.TABLE`, as for --table")
 	flags.Var((*percent)(&r.cfg.MaxLoad), "max-load",
-		"keep one connection to each server busy for at most this `PERCENT` of the time; 100 sets no limit")
+		"keep one connection to each server busy for at most this `PERCENT` of the time; 100 sets no limit; "+
+			"default: 100 at idle servers, else 8")
 	flags.Var((*cli.DurationValue)(&r.cfg.Wait), "wait", "how long the replica may take to catch up, each time")
 	flags.BoolVar(&r.cfg.Values, "show-values", false, "also print the values that differ")
 	flags.Var((*cli.DurationValue)(&r.olderThan), "if-older-than",
@@ -109,7 +111,7 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 	cli.StrictFlag(cmd, cli.HasWarnings)
 	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
 		r.c = c
-		if err := r.setUp(); err != nil {
+		if err := r.setUp(flags.Changed("max-load")); err != nil {
 			return err
 		}
 		result, err := r.run(ctx, args)
@@ -152,8 +154,11 @@ func (p *percent) Set(text string) error {
 func (p *percent) Type() string   { return "int" }
 func (p *percent) String() string { return strconv.Itoa(int(*p)) }
 
-// setUp checks the flags, and completes r.cfg.
-func (r *comparing) setUp() error {
+// setUp checks the flags, and completes r.cfg. limited means that --max-load was given.
+func (r *comparing) setUp(limited bool) error {
+	if !limited && r.olderThan > 0 { // nobody waits for a timer
+		r.cfg.MaxLoad = compare.GentleLoad
+	}
 	only, badTable := search.ParseTables(r.tables)
 	except, badExclude := search.ParseTables(r.exclude)
 	switch {
@@ -161,7 +166,7 @@ func (r *comparing) setUp() error {
 		return cli.UsageError("--table: %w", badTable)
 	case badExclude != nil:
 		return cli.UsageError("--exclude: %w", badExclude)
-	case r.cfg.MaxLoad < 1 || r.cfg.MaxLoad > 100:
+	case limited && (r.cfg.MaxLoad < 1 || r.cfg.MaxLoad > 100):
 		return cli.UsageError("--max-load needs a number from 1 to 100, where 100 sets no limit")
 	case r.cfg.Wait <= 0 || r.olderThan < 0:
 		return cli.UsageError("--wait and --if-older-than need a positive duration")
@@ -243,6 +248,7 @@ func (r *comparing) run(ctx context.Context, args []string) (out Compared, err e
 	}
 	defer func() { _ = toReplica.Close() }()
 	r.cfg.Source, r.cfg.Replica = toSource, toReplica
+	r.cfg.Watchers = []string{source.User, replica.User}
 	result, err := r.compare(ctx, source)
 	if err != nil {
 		return out, fmt.Errorf("compare %s with %s: %w", replica.Name, source.Name, err)

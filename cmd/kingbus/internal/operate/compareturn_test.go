@@ -8,6 +8,7 @@ import (
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/mysql/compare"
 )
 
 // TestBehindAnotherComparison: two timers in one night are healthy. A hung comparison, or a missed week, is not.
@@ -25,6 +26,19 @@ func TestBehindAnotherComparison(t *testing.T) {
 		err := r.leaveTo(runningComparison{"7", c.idle}, due, before)
 		if errors.As(err, new(notDue)) != c.healthy || !c.healthy && cli.ExitCode(err) != cli.ExitUnknown {
 			t.Errorf("%+v: got %v", c, err)
+		}
+	}
+}
+
+// TestDefaultLoad: the unit of a timer has no --max-load, and keeps the limit all the same.
+func TestDefaultLoad(t *testing.T) {
+	for _, c := range []struct {
+		olderThan   time.Duration
+		given, want int
+	}{{0, 0, 0}, {0, 20, 20}, {time.Hour, 0, 8}, {time.Hour, 100, 100}} {
+		r := comparing{olderThan: c.olderThan, cfg: compare.Config{MaxLoad: c.given, Wait: time.Minute}}
+		if err := r.setUp(c.given > 0); err != nil || r.cfg.MaxLoad != c.want {
+			t.Errorf("%+v: %d, %v", c, r.cfg.MaxLoad, err)
 		}
 	}
 }
