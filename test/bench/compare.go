@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -18,38 +19,36 @@ import (
 // comparedRows is the size of the large table. The small one has a tenth of it.
 const comparedRows = 2_000_000
 
+// tinyTables is the number of tables with 20 rows.
+const tinyTables = 300
+
 // comparedTable creates a table with the columns of sysbench, and with the same rows on each server.
-const comparedTable = `CREATE TABLE big.%s (id INT PRIMARY KEY, k INT, c CHAR(120), pad CHAR(60))
+const comparedTable = `CREATE TABLE %s (id INT PRIMARY KEY, k INT, c CHAR(120), pad CHAR(60))
 SELECT seq AS id, CRC32(seq) >> 12 AS k, LEFT(SHA2(seq, 512), 119) AS c, LEFT(SHA2(seq, 256), 59) AS pad
 FROM big.seq_1_to_%d;`
 
-// compare measures `kingbus server compare` at a MariaDB and its replica: its duration beside pt-table-checksum, its
-// memory, and what it costs an application.
+// compare measures `kingbus server compare` at a MariaDB and its replica: its duration beside pt-table-checksum for
+// a large table and for many tiny ones, its memory, and what it costs an application. It always has its defaults.
 func (b *bench) compare(ctx context.Context) error {
 	toolkit, err := mysqltest.FindToolkit(ctx, func(m string) { b.say("  %s", m) })
 	if err = errors.Join(err, sysbench.Find()); err != nil {
 		return err
 	}
 	return b.withTrio(ctx, (*trio).startCompared, func(t *trio) error {
-		timed := func(name string, command func() *exec.Cmd) func() error {
-			return func() error { return b.timeCommand(name, command()) }
+		ours := func(name, tables string) func() error {
+			return func() error { return b.timeCommand(name, t.compareCommand(ctx, "--table="+tables)) }
 		}
-		unlimited := func(table string) func() *exec.Cmd {
-			return func() *exec.Cmd { return t.compareCommand(ctx, "--table=big."+table, "--max-load=100") }
-		}
-		err := alternate(b.cfg.Runs, timed("large", unlimited("large")), timed("small", unlimited("small")),
-			timed("pt-table-checksum", func() *exec.Cmd {
+		peer := func(name, selection string) func() error {
+			return func() error {
 				// With a table of DSNs, the tool waits for the replica, and so knows the result when it ends.
-				return toolkit.Command(
-					ctx,
-					"pt-table-checksum",
-					"--tables=big.large",
-					"--no-version-check",
-					"--no-check-binlog-format",
-					"--recursion-method=dsn=D=percona,t=dsns",
-					"u=root,S="+t.servers[0].Socket,
-				)
-			}))
+				return b.timeCommand(name, toolkit.Command(ctx, "pt-table-checksum", selection, "--no-version-check",
+					"--no-check-binlog-format", "--recursion-method=dsn=D=percona,t=dsns",
+					"u=root,S="+t.servers[0].Socket))
+			}
+		}
+		err := alternate(b.cfg.Runs,
+			ours("large", "big.large"), ours("small", "big.small"), peer("pt-table-checksum", "--tables=big.large"),
+			ours("many tables", "tiny.*"), peer("many tables, pt-table-checksum", "--databases=tiny"))
 		if err != nil {
 			return err
 		}
@@ -64,9 +63,9 @@ func (b *bench) compare(ctx context.Context) error {
 
 // startCompared starts two MariaDB servers whose tables fit into the buffer pool, and a cluster.
 func (t *trio) startCompared(ctx context.Context) error {
-	rows := comparedRows
+	rows, tables := comparedRows, tinyTables
 	if t.b.cfg.Quick {
-		rows /= 10
+		rows, tables = rows/10, tables/10
 	}
 	t.size = 2
 	var launched, filled errgroup.Group
@@ -74,8 +73,13 @@ func (t *trio) startCompared(ctx context.Context) error {
 	if err := t.protect(ctx, &launched); err != nil {
 		return err
 	}
-	fill := "SET sql_log_bin = 0; CREATE DATABASE big; " + fmt.Sprintf(comparedTable, "large", rows) +
-		fmt.Sprintf(comparedTable, "small", rows/10) + "ANALYZE TABLE big.large, big.small; " +
+	var tiny strings.Builder
+	for i := range tables {
+		fmt.Fprintf(&tiny, comparedTable, fmt.Sprint("tiny.t", i), 20)
+	}
+	fill := "SET sql_log_bin = 0; CREATE DATABASE big; CREATE DATABASE tiny; " + tiny.String() +
+		fmt.Sprintf(comparedTable, "big.large", rows) + fmt.Sprintf(comparedTable, "big.small", rows/10) +
+		"ANALYZE TABLE big.large, big.small; " +
 		"FLUSH LOCAL TABLES big.large, big.small FOR EXPORT; UNLOCK TABLES" // so that no page is written later
 	for _, inst := range t.servers {
 		filled.Go(func() error { return inst.Exec(ctx, fill) })
@@ -84,6 +88,7 @@ func (t *trio) startCompared(ctx context.Context) error {
 		return err
 	}
 	t.b.figures.add("rows", count, float64(rows))
+	t.b.figures.add("tables", count, float64(tables))
 	err := t.servers[0].Exec(ctx, "CREATE DATABASE percona; CREATE TABLE percona.dsns (id INT PRIMARY KEY, "+
 		"parent_id INT, dsn TEXT); INSERT INTO percona.dsns VALUES (1, NULL, 'u=root,S="+t.servers[1].Socket+"')")
 	return errors.Join(err, t.catchUp(ctx))
@@ -124,8 +129,8 @@ func (t *trio) applicationRate(ctx context.Context, name string) error {
 	return t.catchUp(ctx)
 }
 
-// rateBesideComparison compares the large table again and again, with the default limit. Nobody writes to that table,
-// so the comparison does not idle while the replica lags.
+// rateBesideComparison compares the large table again and again. Nobody writes to that table, so
+// the comparison does not idle while the replica lags.
 func (t *trio) rateBesideComparison(ctx context.Context) error {
 	comparing, stop := context.WithCancel(ctx)
 	var g errgroup.Group
