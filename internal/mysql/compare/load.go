@@ -25,7 +25,7 @@ const (
 	// calmReadings must follow a sign of load. The process list shows a light load in only one of five or ten.
 	calmReadings = 20
 	// An idle server may count idleRate commits a second, and idleBurst more at once. The nodes cause about two a
-	// second, and some dozens for a check. That leaves room for a heartbeat table, and for an exporter.
+	// second, and more during a check. That leaves room for a heartbeat table, and for an exporter.
 	idleRate, idleBurst = 10, 60
 )
 
