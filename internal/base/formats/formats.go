@@ -132,6 +132,7 @@ func settings() []Record {
 		{Setting, NotifiedKey, 9, nil, "the events and conditions that the webhook has accepted"},
 		{Setting, HoldKey, 9, nil, "the last data format that was [held](../upgrade.md) in an upgrade"},
 		{Setting, "own-files", 6, nil, "the lowest number for a binlog file that kingbus numbers itself"},
+		{Setting, "recovered", 12, nil, "the GTIDs that the binlog had after the last recovery of the cluster"},
 		{Setting, "forced", 6, nil, "the last failover that may replace a source which answers"},
 		{
 			Setting, "archive-limits", 6,

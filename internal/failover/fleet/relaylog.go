@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/storage/stream"
 )
 
 // CanRefetch returns an error unless the nodes can send each transaction that a replica has not applied. Only then
@@ -14,6 +15,12 @@ func (f *Fleet) CanRefetch(st instance.State) error {
 	now := f.Stream.Status()
 	if NeedsCopy(now, st.Executed) {
 		return errors.New("the nodes refuse a replica with its GTIDs")
+	}
+	// The server shows no GTIDs of a file that it cannot read.
+	had, recovered := stream.Recovered(f.Now().Settings)
+	if recovered && st.Executed.Intersect(now.Executed).Subtract(had).IsEmpty() {
+		return errors.New("it has not replicated since `kingbus recover`, so that log can have the only copy of " +
+			"transactions of the lost cluster")
 	}
 	if f.Served != nil {
 		now = f.Served()

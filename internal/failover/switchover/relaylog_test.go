@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/stream"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/instancetest"
@@ -55,6 +56,7 @@ func tearRelayLog(r *Runner, f *fake, times int, columns instance.Channel) {
 func TestUnreadableRelayLog(t *testing.T) {
 	for name, tc := range map[string]struct {
 		column, value, purged string
+		recovered             string
 		stops, want           int
 		archived              bool
 	}{
@@ -71,6 +73,8 @@ func TestUnreadableRelayLog(t *testing.T) {
 		"purged":               {purged: uuidOne + ":1-4"},
 		"purged, but archived": {purged: uuidOne + ":1-4", archived: true, want: 1},
 		"purged, but applied":  {purged: uuidOne + ":1-3", want: 1},
+		"after a recovery":     {column: "Retrieved_Gtid_Set", recovered: uuidOne + ":1-3"},
+		"has replicated since": {column: "Retrieved_Gtid_Set", recovered: uuidOne + ":1-2", want: 1},
 	} {
 		runBubble(t, name, func(t *testing.T) {
 			one, two := startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo)
@@ -78,6 +82,12 @@ func TestUnreadableRelayLog(t *testing.T) {
 			c.status.Purged, two.stops = gtidSet(t, tc.purged), tc.stops
 			if tc.archived {
 				r.fleet.Served = func() stream.Status { return stream.Status{Executed: gtidSet(t, uuidOne+":1-5")} }
+			}
+			if tc.recovered != "" {
+				err := r.fleet.Store.Put(t.Context(), stream.RecoveredKey, meta.Encode(gtidSet(t, tc.recovered)))
+				if err != nil {
+					t.Fatal(err)
+				}
 			}
 			tearRelayLog(r, two, 100, instance.Channel{tc.column: tc.value})
 			idleFor(t, r, 4*receiversEvery)

@@ -331,7 +331,12 @@ func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun
 	if err := r.load(ctx, s, from); err != nil {
 		return b, err
 	}
-	if err := s.ChangeSettings(meta.Verbatim(ctx), s.Settings().Revision, from.settings()); err != nil {
+	if err := s.CatchUp(ctx); err != nil {
+		return b, err
+	}
+	values := from.settings()
+	values[stream.RecoveredKey] = meta.Encode(s.Status().Executed)
+	if err := s.ChangeSettings(meta.Verbatim(ctx), s.Settings().Revision, values); err != nil {
 		return b, err
 	}
 	if err := s.CatchUp(ctx); err != nil {

@@ -83,6 +83,9 @@ func testRecover(t *testing.T) {
 	if string(s.Settings().Values["x"]) != `{"a":1}` {
 		t.Errorf("settings: %v", s.Settings())
 	}
+	if had, _ := stream.Recovered(s.Settings()); !had.Equal(was.Executed) {
+		t.Errorf("the recovery has recorded %q", had)
+	}
 	var foreign *archive.ForeignError
 	if _, err := a.Claim(t.Context(), owner); !errors.As(err, &foreign) {
 		t.Errorf("the old cluster may still write: %v", err)

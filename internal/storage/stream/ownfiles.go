@@ -3,7 +3,6 @@ package stream
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -29,22 +28,6 @@ func (s *Stream) SkipFiles(ctx context.Context) error {
 		}
 		return map[string]json.RawMessage{OwnFilesKey: meta.Encode(lowest)}, nil
 	})
-}
-
-// skipLostFiles raises OwnFilesKey in a recovery from this node, whose log ends with the entry last. The lost nodes may
-// have begun later files, either after this node's last one, or from the lowest number on.
-func (s *state) skipLostFiles(last uint64) error {
-	end, _ := s.coordinates()
-	lowest := max(skipFrom(end.File), skipAfter(uint64(s.lowestOwnFile())))
-	change := meta.Change{
-		Revision: s.settings.Revision, Values: map[string]json.RawMessage{OwnFilesKey: meta.Encode(lowest)},
-	}
-	settings, err := s.settings.Apply(last, change)
-	if err != nil {
-		return fmt.Errorf("record the number of the next binlog file: %w", err)
-	}
-	s.settings = settings
-	return nil
 }
 
 // skipFrom returns the number that is SkippedFiles after that of a file.

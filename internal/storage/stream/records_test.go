@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/test/kit/bubble"
@@ -16,6 +17,7 @@ import (
 func TestRecords(t *testing.T) {
 	formattest.Check[peerReport](t, formats.Report, "extra")
 	formattest.Check[uint32](t, formats.Setting, OwnFilesKey)
+	formattest.Check[gtid.Set](t, formats.Setting, RecoveredKey)
 	formattest.Check[Imports](t, formats.Setting, ImportsKey)
 }
 

@@ -1,7 +1,9 @@
 package stream
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 
@@ -12,6 +14,33 @@ import (
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/raftlog/segment"
 )
+
+// RecoveredKey is the key of a setting: the GTIDs that the binlog had after the last recovery. The lost cluster may
+// have sent later transactions to replicas.
+const RecoveredKey = "recovered"
+
+// Recovered returns the value of RecoveredKey, and whether the cluster comes from a recovery.
+func Recovered(s meta.Settings) (had gtid.Set, recovered bool) {
+	value := s.Values[RecoveredKey]
+	_ = json.Unmarshal(value, &had)
+	return had, value != nil
+}
+
+// noteRecovery sets RecoveredKey and OwnFilesKey for a log that ends with the entry last. The lost nodes may have begun
+// later files, either after this node's last one, or from the lowest number on.
+func (s *state) noteRecovery(last uint64) error {
+	end, _ := s.coordinates()
+	lowest := max(skipFrom(end.File), skipAfter(uint64(s.lowestOwnFile())))
+	settings, err := s.settings.Apply(last, meta.Change{
+		Revision: s.settings.Revision,
+		Values:   map[string]json.RawMessage{OwnFilesKey: meta.Encode(lowest), RecoveredKey: meta.Encode(s.executed)},
+	})
+	if err != nil {
+		return fmt.Errorf("record the recovery in the settings: %w", err)
+	}
+	s.settings = settings
+	return nil
+}
 
 // RecoverPlan is what Recover would do to the folder of a stopped node.
 type RecoverPlan struct {
@@ -75,7 +104,7 @@ func Recover(cfg Config, confirm func(RecoverPlan) bool) (done bool, err error) 
 		func(p cluster.RecoverPlan) bool {
 			plan := RecoverPlan{RecoverPlan: p, Executed: s.state.executed.Clone()}
 			plan.Identity, plan.Settings = s.state.identity, s.state.settings
-			if failed = s.state.skipLostFiles(p.Last); failed != nil {
+			if failed = s.state.noteRecovery(p.Last); failed != nil {
 				return false
 			}
 			if len(p.Damaged) > 0 {

@@ -35,6 +35,9 @@ func TestRecover(t *testing.T) {
 	}
 	r.open()
 	r.check()
+	if had, _ := Recovered(r.s.Settings()); !had.Equal(r.w.Executed) {
+		t.Errorf("the recovery has recorded %q", had)
+	}
 }
 
 // TestRecoverSkipsFiles: clients may have read later files from the lost nodes, so another source must not get their
