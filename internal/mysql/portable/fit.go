@@ -51,7 +51,8 @@ type Fit struct {
 	Conflicts []Conflict
 	Last      []service.Option
 
-	want result
+	want    result
+	builtIn map[string]string
 }
 
 // Conflict is an own line that gives a variable another value.
@@ -113,10 +114,15 @@ func (f Fit) Has(variable, value string) bool {
 	return service.Same(value, want) || service.Same(value, f.want.Get(variable))
 }
 
+// Hides reports whether no output may show a value.
+func (f Fit) Hides(variable, value string) bool {
+	return sysvar.MayBeSecret(variable, value, f.builtIn)
+}
+
 // Wants describes the value that a variable should have, without a secret.
 func (f Fit) Wants(variable string) string {
 	value, _ := f.want.value(variable)
-	if sysvar.IsSecret(variable, value) || AddsUp(variable) {
+	if f.Hides(variable, value) || AddsUp(variable) {
 		return "another " + variable
 	}
 	return fmt.Sprintf("%s = %.300q", variable, value)
@@ -150,6 +156,7 @@ func (r result) elements(list string) (all []string) {
 // that the options in wanted give them. The binary judges each step, because it alone knows the spellings of a value,
 // and which options change others.
 func (r Replica) Fit(ctx context.Context, s *service.Server, copied, own, wanted []service.Option) (f Fit, err error) {
+	f.builtIn = s.Defaults
 	if f.want, err = r.evaluate(ctx, s, wanted); err != nil {
 		return f, err
 	}

@@ -23,7 +23,8 @@ func started(t *testing.T, text string, variables map[string]string, assigned ..
 		t.Fatal(err)
 	}
 	s := source{State: instance.Of(variables, true), assigned: assigned}
-	known := service.Server{MariaDB: true, Defaults: map[string]string{"skip_grant_tables": "", "key_buffer_size": ""}}
+	s.defaults = map[string]string{"skip_grant_tables": "", "key_buffer_size": "", "a": "", "b": "", "core": ""}
+	known := service.Server{MariaDB: true, Defaults: s.defaults}
 	for _, l := range lines {
 		s.start = append(s.start, known.Resolve(l))
 	}
@@ -44,12 +45,18 @@ func TestOptions(t *testing.T) {
 		{"abbreviations", "skip-grant\nkey_buffer=1G", "", "key_buffer_size"},
 		{"named channel and cache", "a.replicate-do-db=x\nhot.key_buffer_size=1M", "", "a.replicate_do_db"},
 		{"present value", "sql_mode=ANSI", "", ""},
-		{"secret", "ldap_bind_pwd=hidden\nfeedback_url=https://u:hidden@h", "", "--show-secrets"},
+		{"secret", "ldap_bind_pwd=hidden\nfeedback_url=https://u:hidden@h", "", "feedback_url is not copied"},
+		{"unknown plugin", "acme_licence=hidden\nacme.login=hidden", "", "acme.login is not copied"},
+		{
+			"harmless", "acme_size=4M\nacme_on=ON\nvalidate_password.policy=LOW\ncore=text",
+			`loose_acme_size = "4M"|loose_acme_on = "ON"|loose_validate_password.policy = "LOW"|loose_core = "text"`,
+			"",
+		},
 		{"too long", "a=" + strings.Repeat(`"`, 3001), "", "too long"},
 	} {
 		// As an option, MariaDB would take character_set_client for the handshake.
-		variables := map[string]string{"sql_mode": "", "character_set_client": "latin2"}
-		got := started(t, tc.file, variables, "character_set_client").options(false)
+		variables := map[string]string{"sql_mode": "", "character_set_client": "latin2", "acme_key": "hidden"}
+		got := started(t, tc.file, variables, "character_set_client", "acme_key").options(false)
 		want := strings.TrimPrefix(tc.want+`|loose_sql_mode = ""`, "|")
 		remarks := strings.Join(got.Remarks(), "\n")
 		if strings.Join(got.Lines, "|") != want || !strings.Contains(remarks, tc.named) ||
@@ -136,6 +143,17 @@ func TestRealServers(t *testing.T) {
 			options, err := Read(t.Context(), connect(t, db), mysqld, true)
 			if err != nil {
 				t.Fatal(err)
+			}
+			server, err := service.New(t.Context(), service.Command{Binary: mysqld})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for name, value := range source.Variables {
+				o := sysvar.Original{Variables: map[string]string{name: value}, Changed: []string{name}}
+				want := o.Options(false).Lines
+				if o.BuiltIn = server.Defaults; !slices.Equal(o.Options(false).Lines, want) {
+					t.Errorf("%s counts as the option of an unknown plugin", name)
+				}
 			}
 			text := "[mysqld]\n" + strings.Join(options.Lines, "\n")
 			contains(t, strings.Join(options.Warnings, "\n"), "auto_increment_offset is 2",

@@ -125,6 +125,7 @@ func (s source) options(withSecrets bool) sysvar.Options {
 		Variables: s.Variables,
 		MariaDB:   s.MariaDB(),
 		Changed:   slices.Concat(s.assigned, layout),
+		BuiltIn:   s.defaults,
 	}
 	out := original.Options(withSecrets)
 	var lines, loaded []string
@@ -151,7 +152,7 @@ func (s source) options(withSecrets bool) sysvar.Options {
 		case reason != "":
 			out.LeftOut = append(out.LeftOut, sysvar.NotCopied{Variable: o.Variable, Reason: reason})
 		case slices.Contains(s.assigned, o.Variable): // out.NotCopied has it
-		case sysvar.IsSecret(o.Variable, o.Value) && !withSecrets:
+		case sysvar.MayBeSecret(o.Variable, o.Value, s.defaults) && !withSecrets:
 			skip(sysvar.HasSecret)
 		case !fits:
 			skip(sysvar.Unprintable)

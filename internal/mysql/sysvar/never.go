@@ -76,3 +76,27 @@ func IsSecret(option, value string) bool {
 			return Is(name, Secret) || secretName.MatchString(name)
 		})
 }
+
+var (
+	// knownOption matches the options of plugins and components whose secrets IsSecret recognizes, and the built-in
+	// ones that the help of a server gives no value.
+	knownOption = regexp.MustCompile(`^(secure_file_priv|ignore_db_dirs?|plugin_load(_add)?|license|have_\w+|` +
+		`character_set_system|default_collation_for_utf8mb4|rbr_exec_mode|storage_engine|system_versioning_asof)$|` +
+		`^(audit_log|authentication|aws_key|component_masking|connection_control|cracklib_password|dragnet|feedback|` +
+		`gssapi|innodb|mroonga|mysql_firewall|mysqlx|pam|password_reuse|performance_schema|query_response|rocksdb|` +
+		`s3|server_audit|simple_password|sql_error_log|syseventlog|thread_pool|validate_password)[_.]`)
+	numberValue = regexp.MustCompile(`(?i)^-?\d+(\.\d+|[kmgt])?$`)
+)
+
+// MayBeSecret is IsSecret for a server whose built-in options are the keys of builtIn. An unknown plugin can give its
+// secret any name. So each of its values counts, except for switches and numbers.
+func MayBeSecret(option, value string, builtIn map[string]string) bool {
+	if len(builtIn) == 0 || switchValue.MatchString(value) || numberValue.MatchString(value) {
+		return IsSecret(option, value)
+	}
+	return IsSecret(option, value) || !slices.ContainsFunc(spellings(option), func(name string) bool {
+		_, built := builtIn[OptionName(name)]
+		_, listed := find(table, name)
+		return knownOption.MatchString(name) || (built || listed) && !strings.Contains(option, ".")
+	})
+}

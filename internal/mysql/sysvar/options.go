@@ -89,6 +89,8 @@ type Original struct {
 	MariaDB   bool
 	// Changed names further variables to copy.
 	Changed []string
+	// BuiltIn is the argument of MayBeSecret. Optional.
+	BuiltIn map[string]string
 }
 
 // Options returns the variables that affect or limit statements, and those in Changed. It includes default values,
@@ -113,7 +115,7 @@ func (o Original) Options(withSecrets bool) Options {
 			skip(name, "it has no option. Put `SET GLOBAL "+name+" = "+value+";` into the replica's init_file")
 		case noOption:
 			skip(name, "it has no option. Run `SET PERSIST "+name+" = "+value+";` at the replica")
-		case IsSecret(name, value) && !withSecrets:
+		case MayBeSecret(name, value, o.BuiltIn) && !withSecrets:
 			skip(name, HasSecret)
 		case value != "" && name == "ft_stopword_file":
 			skip(name, "it is a path. Copy "+value+" to the replica's machine, and set the option there")

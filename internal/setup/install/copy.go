@@ -12,7 +12,6 @@ import (
 	"kingbus/internal/mysql/optionfile"
 	"kingbus/internal/mysql/portable"
 	"kingbus/internal/mysql/service"
-	"kingbus/internal/mysql/sysvar"
 )
 
 // The copy of the source's options is read before the operator's lines, so that a later change of these takes effect.
@@ -129,7 +128,7 @@ func (c sourceOptions) text(header string, options []service.Option) (text, show
 	for _, o := range options {
 		line := c.lines[o] + "\n"
 		text += line
-		if sysvar.IsSecret(o.Variable, o.Value) {
+		if c.fit.Hides(o.Variable, o.Value) {
 			line = "# " + o.Name + " has a secret, which is not shown\n"
 		}
 		shown += line
