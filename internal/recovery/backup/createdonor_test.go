@@ -41,7 +41,9 @@ func TestDistrustedDonor(t *testing.T) {
 func TestDifferingDonor(t *testing.T) {
 	const record = `[{"id":"a","uuid":"replica","other":"former","with":"db1","tables":["d.t"]}]`
 	state := archive.State{Settings: map[string]json.RawMessage{formats.DifferencesKey: []byte(record)}}
+	state.Settings[formats.DistrustKey] = []byte(`{"known":{"renewed":"replica"}}`) // it has got a new UUID
 	for _, tc := range []struct{ uuid, source, want string }{
+		{"renewed", "former", "has found different rows, for d.t"},
 		{"replica", "former", "differ from those of db1 in d.t"},
 		{"replica", "replica", "differ from those of db1 in d.t"},
 		{"former", "replica", "differ from those of the source in d.t"},
