@@ -11,6 +11,7 @@ import (
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/scan"
@@ -37,6 +38,11 @@ type reading struct {
 	// last is the latest step of a migration. live means that the leader has once reached the end of the binlog.
 	last Migration
 	live bool
+	// replaces means that the source can have the bug of scan.Replaces.
+	replaces bool
+	// children are the foreign keys that a server has shown when the binlog ended at childrenAt, or nil.
+	children   instance.Children
+	childrenAt binlog.Position
 }
 
 // Migration is a statement for which scan.Statement.Migrates holds.
@@ -132,7 +138,8 @@ func (r *reading) read(ctx context.Context, end binlog.Position) error {
 		return err
 	}
 	defer in.Close()
-	r.tables.lower = r.Fleet.Stream.Status().Source.Variables["lower_case_table_names"] == "1"
+	source := r.Fleet.Stream.Status().Source
+	r.tables.lower, r.replaces = source.Variables["lower_case_table_names"] == "1", scan.HasReplaces(source.Version)
 	in.Until, in.MaxEvent = end, 2*scan.MaxStatement
 	for {
 		tx, err := in.Next()
@@ -146,7 +153,9 @@ func (r *reading) read(ctx context.Context, end binlog.Position) error {
 		r.at = tx.Position
 		ddl, err := r.events(in, tx)
 		if err == nil && ddl != nil {
-			err = r.note(ctx, tx, ddl)
+			if err = r.note(ctx, tx, ddl); err != nil {
+				r.at, r.tables = tx.Position, tables{} // r.tables has seen the statement, and must not see it twice
+			}
 		}
 		if err != nil {
 			return err
@@ -154,10 +163,12 @@ func (r *reading) read(ctx context.Context, end binlog.Position) error {
 	}
 }
 
-// events returns what the DDL of a transaction does, or nil. It reads rows events only while it knows empty tables.
+// events returns what a transaction means for the suspect tables, or nil. It reads rows events only while it knows
+// empty tables, or looks for a REPLACE.
 func (r *reading) events(in *scan.Reader, tx *scan.Transaction) (ddl *step, _ error) {
+	var replaces scan.Replaces
 	for {
-		in.NoTables = len(r.tables.empty) == 0
+		in.NoTables = len(r.tables.empty) == 0 && !r.replaces
 		e, err := in.Event()
 		switch {
 		case errors.Is(err, io.EOF):
@@ -166,10 +177,16 @@ func (r *reading) events(in *scan.Reader, tx *scan.Transaction) (ddl *step, _ er
 			return nil, err
 		case e.Table != nil:
 			r.tables.write(lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}, tx.Time)
+			if parent, replaced := replaces.Next(e); replaced {
+				ddl = ddl.withReplaced(parent)
+			}
 		case e.Statement != nil && !e.Statement.Comment:
 			if s := r.tables.follow(e.Statement, tx.Time); s != nil {
 				ddl = s
 				r.noteMigration(e.Statement, s, tx)
+				if s.Kind == scan.DDL && !r.childrenAt.After(tx.Position) {
+					r.children = nil
+				}
 			}
 		case e.Change != "" && ddl == nil:
 			return nil, nil
@@ -191,19 +208,25 @@ func (r *reading) noteMigration(s *scan.Statement, ddl *step, tx *scan.Transacti
 	r.last.Text += " in " + tx.GTID.String()
 }
 
-// note stores what DDL means for the suspect tables, if that is anything.
+// note stores what a transaction means for the suspect tables, if that is anything.
 func (r *reading) note(ctx context.Context, tx *scan.Transaction, ddl *step) error {
-	if ddl.why == "" && !ddl.concerns(r.Fleet.Now().Wrong) {
-		return nil
-	}
 	source, _ := r.Fleet.LastSource() // without one, each server is a replica
 	for _, s := range r.Fleet.Now().Managed() {
 		if history.Writes(s.UUID, tx.GTID.SID) { // it may have been replaced before a leader has read this
 			source = s
 		}
 	}
+	if err := r.judgeNumbered(ctx, ddl); err != nil {
+		return err
+	}
+	if err := r.judgeReplaced(ctx, ddl, source); err != nil {
+		return err
+	}
+	if ddl.why == "" && !ddl.concerns(r.Fleet.Now().Wrong) {
+		return nil
+	}
 	r.at = tx.End
-	err := r.keep(ctx, func(now *roster.Roster, t distrust.Table, at time.Time) distrust.Table {
+	return r.keep(ctx, func(now *roster.Roster, t distrust.Table, at time.Time) distrust.Table {
 		since := slices.MinFunc([]time.Time{tx.Time, at}, time.Time.Compare) // a session can set any timestamp
 		t = ddl.move(t, at)
 		for _, s := range now.Managed() {
@@ -217,10 +240,6 @@ func (r *reading) note(ctx context.Context, tx *scan.Transaction, ddl *step) err
 		}
 		return t
 	})
-	if err != nil {
-		r.at, r.tables = tx.Position, tables{} // r.tables has seen the statement, and must not see it twice
-	}
-	return err
 }
 
 // keep stores the position, together with a change of the table. change may be nil.

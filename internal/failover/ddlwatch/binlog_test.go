@@ -2,8 +2,10 @@ package ddlwatch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -12,10 +14,13 @@ import (
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/rows"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
 	"kingbus/test/kit/binlogtest"
 	"kingbus/test/kit/historytest"
+	"kingbus/test/kit/instancetest"
 )
 
 const replicaUUID = "00000000-0000-0000-0000-0000000000aa"
@@ -34,13 +39,45 @@ type site struct {
 	stream *stream.Stream
 	writer *binlogtest.Writer
 	files  int
+	// down are the servers that refuse connections, and queries counts what the others were asked.
+	down    []string
+	queries int
+}
+
+// server has the primary key of d.t, the table d.keyless, and the cascades from d.p to d.c to d.g.
+type server struct {
+	mysqlctl.Client
+	site *site
+}
+
+func (server) Close() error { return nil }
+
+func (c server) Query(_ context.Context, sql string) (*wire.Result, error) {
+	c.site.queries++
+	var found [][]string
+	switch {
+	case strings.Contains(sql, "referential_constraints"):
+		found = [][]string{{"d", "c", "d", "p"}, {"d", "g", "d", "c"}}
+	case strings.HasSuffix(sql, "'t'"):
+		found = [][]string{{"id", "", "", ""}, {"PRIMARY", "", "", ""}}
+	case strings.HasSuffix(sql, "'keyless'"):
+		found = [][]string{{"id", "", "", ""}}
+	}
+	return instancetest.Result([]string{"db", "name", "parent_db", "parent"}, found), nil
+}
+
+func (s *site) dial(_ context.Context, to mysqlctl.Server) (mysqlctl.Client, error) {
+	if slices.Contains(s.down, to.Name) {
+		return nil, errors.New("connection refused")
+	}
+	return server{site: s}, nil
 }
 
 func newSite(t *testing.T) *site {
 	s := &site{T: t, stream: historytest.Empty(t), writer: historytest.NewWriter(t)}
 	s.Watcher = Watcher{
 		Fleet: fleet.New(s.stream, host{source: "db1:3306"}, nil), Binlog: &catalogue.Catalogue{Stream: s.stream},
-		Log: slog.New(slog.DiscardHandler),
+		Dial: s.dial, Log: slog.New(slog.DiscardHandler),
 	}
 	for name, uuid := range map[string]string{"db1": historytest.SourceUUID, "r1": replicaUUID} {
 		server := mysqlctl.Server{Name: name, Host: name, Port: 3306, User: "u", UUID: uuid}
@@ -53,13 +90,19 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-// write adds a binlog file. "ROWS t" stands for a rows event of a table.
+// write adds a binlog file. "ROWS t" stands for a rows event of a table, "REPLACE t" for the two events of a
+// REPLACE, and "IMPORT t" for the same without foreign_key_checks.
 func (s *site) write(statements string) {
 	events := s.writer.Begin(nil)
 	for text := range strings.SplitSeq(statements, "; ") {
-		if table, is := strings.CutPrefix(text, "ROWS "); is {
+		switch verb, table, _ := strings.Cut(text, " "); verb {
+		case "ROWS":
 			events = s.writer.Change(events, table, binlog.TypeWriteRows, []byte("row"))
-		} else {
+		case "REPLACE":
+			events = s.writer.Replace(events, table, rows.FlagSQLForeignKeys)
+		case "IMPORT":
+			events = s.writer.Replace(events, table, rows.FlagSQLForeignKeys|rows.FlagNoForeignKeyChecks)
+		default:
 			events = s.writer.Execute(events, text)
 		}
 	}
@@ -84,7 +127,7 @@ func (s *site) lead() string {
 }
 
 func TestSuspectTables(t *testing.T) {
-	const number = "ALTER TABLE t ADD id SERIAL"
+	const number, modify = "ALTER TABLE t ADD id SERIAL", " MODIFY id INT AUTO_INCREMENT"
 	for statements, want := range map[string]string{
 		number: "d.t",
 		number + "; ALTER TABLE e.u ADD c CHAR(36) DEFAULT (UUID())": "d.t e.u",
@@ -98,6 +141,20 @@ func TestSuspectTables(t *testing.T) {
 		number + "; TRUNCATE t":                                      "",
 		number + "; DROP DATABASE d":                                 "",
 		"ALTER TABLE t MODIFY id BIGINT AUTO_INCREMENT":              "",
+
+		"ALTER TABLE keyless" + modify:                                                                      "d.keyless",
+		"ALTER TABLE u" + modify + "; RENAME TABLE u TO keyless":                                            "d.keyless",
+		"ALTER TABLE u" + modify + "; RENAME TABLE u TO t":                                                  "",
+		"ALTER TABLE t" + modify + "; ALTER TABLE t ADD PRIMARY KEY (id)":                                   "d.t",
+		"ALTER TABLE t" + modify + ", ADD PRIMARY KEY (v)":                                                  "d.t",
+		"ALTER TABLE t ADD PRIMARY KEY (id); ALTER TABLE t" + modify:                                        "",
+		"ALTER TABLE t" + modify + "; ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (id, v)":              "",
+		"ALTER TABLE t" + modify + "; DROP TABLE t; RENAME TABLE u TO t; ALTER TABLE t ADD PRIMARY KEY (v)": "",
+		"CREATE TABLE keyless (id INT, KEY (id)); ALTER TABLE keyless" + modify:                             "",
+
+		"REPLACE p":                      "d.c d.g",
+		"REPLACE c; RENAME TABLE g TO h": "d.h",
+		"REPLACE g; IMPORT p; ROWS p":    "",
 
 		"CREATE TABLE t (v INT); ROWS u; ALTER TABLE t ADD c INT; " + number + "; ROWS t": "",
 		"CREATE TABLE u LIKE x; RENAME TABLE u TO t; " + number:                           "",
@@ -118,6 +175,29 @@ func TestSuspectTables(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestReplaces: the watch asks a replica if the source is down, and misses nothing while both are. A repeated REPLACE
+// costs neither a query nor a record.
+func TestReplaces(t *testing.T) {
+	historytest.InBubble(t, func(t *testing.T) {
+		s := newSite(t)
+		r := s.newReading()
+		s.write("REPLACE p; CREATE TABLE u (v INT); REPLACE p; REPLACE c")
+		s.down = []string{"db1", "r1"}
+		if err := r.catchUp(t.Context()); err == nil {
+			t.Error("the watch has gone on without the keys")
+		}
+		s.down = []string{"db1"}
+		err := r.catchUp(t.Context())
+		if all := s.Fleet.Now().Wrong.Records; err != nil || len(all) != 1 || s.queries != 1 {
+			t.Errorf("got %+v after %d queries: %v", all, s.queries, err)
+		}
+		s.write("ALTER TABLE u ADD FOREIGN KEY (v) REFERENCES x (id); REPLACE x")
+		if err := r.catchUp(t.Context()); err != nil || s.queries != 2 {
+			t.Errorf("%d queries after new DDL: %v", s.queries, err)
+		}
+	})
 }
 
 // TestNewLeader: each leader continues where the last one has stored its position, so it repeats no rename.

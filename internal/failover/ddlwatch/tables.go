@@ -24,20 +24,71 @@ type tables struct {
 	// empty has the tables that have got no rows since they were created or truncated. last is when it has got one.
 	empty map[lexer.TableName]bool
 	last  time.Time
+	// numbered has the tables with rows whose AUTO_INCREMENT column was defined again, and that are not suspect.
+	// A server is ahead of the binlog, so a later statement may have added the primary key that it has shown.
+	numbered map[lexer.TableName]bool
 	// lower means that the servers store all names in lower case.
 	lower bool
 }
 
-// step is what one DDL statement means for the suspect tables.
+// step is what one transaction means for the suspect tables.
 type step struct {
 	scan.Effect
 	// why is the result of Unrepeatable if the statement makes the tables in suspect so, or else "".
 	why     string
 	suspect distrust.Scope
+	// numbered are suspect if they have no primary key, and the children of replaced are. Only a server knows that.
+	numbered, replaced []lexer.TableName
+}
+
+// withReplaced returns the step with another replaced table. s may be nil.
+func (s *step) withReplaced(parent lexer.TableName) *step {
+	if s == nil {
+		s = new(step)
+	}
+	if !slices.Contains(s.replaced, parent) {
+		s.replaced = append(s.replaced, parent)
+	}
+	return s
+}
+
+const numbersKeyless = "has defined AUTO_INCREMENT in a table without a primary key, or follows such a statement"
+
+// followNumbering completes a step that is not suspect by itself. It needs the empty tables from before the step.
+func (t *tables) followNumbering(s *scan.Statement, out *step) {
+	if len(out.Tables) == 0 || out.why != "" {
+		return
+	}
+	if t.numbered == nil || len(t.numbered) >= maxEmpty {
+		t.numbered = map[lexer.TableName]bool{}
+	}
+	name, n := folded(out.Tables[0]), s.Numbering()
+	switch {
+	case out.Drops:
+		for _, dropped := range out.Tables {
+			delete(t.numbered, folded(dropped))
+		}
+	case n.DropsPrimary, t.empty[name]:
+		delete(t.numbered, name)
+	case n.AddsPrimary && (n.Defines || t.numbered[name]):
+		delete(t.numbered, name)
+		out.why = numbersKeyless
+	case n.Defines:
+		t.numbered[name], out.numbered = true, []lexer.TableName{out.Tables[0]}
+	}
+	for _, m := range out.Moves {
+		if out.Renames && t.numbered[folded(m.From)] { // the server may no longer have known the former name
+			delete(t.numbered, folded(m.From))
+			t.numbered[folded(m.To)], out.numbered = true, append(out.numbered, m.To)
+		}
+	}
 }
 
 // write notes that a table has got rows.
 func (t *tables) write(n lexer.TableName, at time.Time) {
+	if len(t.empty) == 0 {
+		return
+	}
 	delete(t.empty, folded(n))
 	if at.Sub(t.last) > emptyTime {
 		t.empty = nil
@@ -73,6 +124,7 @@ func (t *tables) follow(s *scan.Statement, at time.Time) *step {
 	if imports, _ := s.UsesFiles(); out.why != "" && t.empty[folded(e.Tables[0])] && !imports && !e.Drops {
 		out.why = ""
 	}
+	t.followNumbering(s, out)
 	if out.why != "" {
 		name := e.Tables[len(e.Tables)-1] // ALTER TABLE can also rename it
 		out.suspect = distrust.Scope{Tables: []string{nameOf(name)}, More: e.Unknown}

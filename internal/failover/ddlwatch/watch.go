@@ -4,7 +4,8 @@
 //
 //   - objects.go finds the tables and other objects that a replica lacks, because their DDL was not logged.
 //   - binlog.go finds the logged DDL that gives each server its own values, such as a new AUTO_INCREMENT column.
-//     It also tells a switchover when a migration has last run.
+//     It also finds the REPLACE that costs a replica its child rows, and tells a switchover when a migration has
+//     last run.
 package ddlwatch
 
 import (

@@ -41,7 +41,7 @@ const (
 	// at that time.
 	Unlogged     Reason = "unlogged"
 	Unreplicated Reason = "unreplicated"
-	// OwnValues: it has applied DDL that gives each server its own values.
+	// OwnValues: it has applied DDL that gives each server its own values, or a REPLACE that costs it child rows.
 	OwnValues Reason = "own_values"
 	// Restored: it comes from a restore that had a doubt. Copied: the donor of its rebuild had a record.
 	Restored Reason = "restored"
@@ -88,7 +88,7 @@ var reasons = map[Reason]struct {
 	Missing:      {unlogged, "it has caught up, but lacks objects of the source"},
 	Unlogged:     {unlogged, "a backup test has found changes that are in no binlog"},
 	Unreplicated: {suspect | replicated, "a backup test has found changes at its source that are in no binlog"},
-	OwnValues:    {sudden | suspect | replicated, "it has applied DDL that gives each server its own values"},
+	OwnValues:    {sudden | suspect | replicated, "it has applied a statement that can give it other rows"},
 	Restored:     {suspect, "it comes from a restore that had a doubt"},
 	Copied:       {sudden | suspect, "it is a copy of a server that may have wrong rows"},
 	Merged:       {unlogged, "kingbus has found more faults of servers than it can keep apart"},

@@ -4,15 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
-	"kingbus/internal/mysql/rows"
-	"kingbus/internal/mysql/version"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/archive/tablelist"
 	"kingbus/internal/storage/scan"
@@ -56,37 +53,18 @@ func unlessRefused(err error) error {
 	return err
 }
 
-// children has the tables whose rows change when a row of their parent is deleted, by parent.
-type children map[lexer.TableName][]lexer.TableName
+type children = instance.Children
 
 // readChildren adds the keys of a server to known, if the source can have the bug that replacedParents looks for.
 func (g Goal) readChildren(ctx context.Context, c mysqlctl.Conn, known children) error {
-	if !version.Of(g.r.Binlog.Status().Source.Version).MySQLAtLeast(9, 6, 0) {
+	if !scan.HasReplaces(g.r.Binlog.Status().Source.Version) {
 		return nil
 	}
-	keys, err := instance.Rows(ctx, c, "SELECT constraint_schema AS db, table_name AS name, "+
-		"unique_constraint_schema AS parent_db, referenced_table_name AS parent "+
-		"FROM information_schema.referential_constraints WHERE delete_rule IN ('CASCADE', 'SET NULL')")
-	for _, k := range keys {
-		parent := lexer.TableName{Schema: k["parent_db"], Table: k["parent"]}
-		known[parent] = append(known[parent], lexer.TableName{Schema: k["db"], Table: k["name"]})
-	}
-	return err
+	return known.Read(ctx, c)
 }
 
-// below returns all tables that the deletion of a parent can reach.
-func (c children) below(parent lexer.TableName) (all []lexer.TableName) {
-	for next := slices.Clone(c[parent]); len(next) > 0; next = next[1:] {
-		if !slices.Contains(all, next[0]) {
-			all, next = append(all, next[0]), append(next, c[next[0]]...)
-		}
-	}
-	return all
-}
-
-// replacedParents returns the doubts about each REPLACE of a parent after a backup. A source that runs foreign keys
-// in its SQL layer keeps the children if the key stays the same. But it logs a deletion and an insertion, and every
-// applier cascades that deletion. The search skips the parts of the archive in which no parent has both.
+// replacedParents returns the doubts about each REPLACE of a parent after a backup: see scan.Replaces. The search skips
+// the parts of the archive in which no parent has both a deletion and an insertion.
 func (g Goal) replacedParents(ctx context.Context, backup gtid.Set, keys children) (doubts Doubts, err error) {
 	if len(keys) == 0 {
 		return nil, nil
@@ -105,21 +83,10 @@ func (g Goal) replacedParents(ctx context.Context, backup gtid.Set, keys childre
 	err = g.eachLackingIn(ctx, sieve, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
 		report(tx.Position)
 		in.NoTables = false
-		var deleted []lexer.TableName // by the present statement
+		var replaces scan.Replaces
 		return true, eachEvent(in, func(e *scan.Event) {
-			if e.Change == "" || len(e.Data) <= flagsAt {
-				return
-			}
-			name, flags := lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}, e.Data[flagsAt]
-			cascades := flags&(rows.FlagSQLForeignKeys|rows.FlagNoForeignKeyChecks) == rows.FlagSQLForeignKeys
-			switch had := slices.Contains(deleted, name); {
-			case e.Change == rows.Delete && cascades && !e.Undone && keys[name] != nil && !had:
-				deleted = append(deleted, name)
-			case e.Change == rows.Insert && had:
-				found.add(scan.Effect{Tables: keys.below(name)}, tx.GTID, "REPLACE")
-			}
-			if flags&rows.FlagStatementEnd != 0 {
-				deleted = nil
+			if name, replaced := replaces.Next(e); replaced && keys[name] != nil {
+				found.add(scan.Effect{Tables: keys.Below(name)}, tx.GTID, "REPLACE")
 			}
 		})
 	})

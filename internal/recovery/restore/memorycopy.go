@@ -165,7 +165,7 @@ func (l *lackingTables) add(names ...lexer.TableName) {
 // withChildren adds to the tables of a doubt those that their foreign keys can change.
 func withChildren(tables lackingTables, keys children) []lexer.TableName {
 	for _, parent := range tables {
-		tables.add(keys.below(parent)...)
+		tables.add(keys.Below(parent)...)
 	}
 	return tables
 }

@@ -65,6 +65,28 @@ func (s *Statement) LeavesEmpty() bool {
 		p.Accept("CREATE TABLE", "CREATE OR REPLACE TABLE") && !p.has("SELECT", "TABLE", "VALUES")
 }
 
+// Numbering describes what ALTER TABLE means for the values of an AUTO_INCREMENT column. If a column that has a key
+// becomes one, it gets numbers in place of NULL and 0. Their order is that of the primary key. Without that key, it is
+// the order in which each server has got the rows. The statement shows neither that key nor the former column.
+type Numbering struct {
+	// Defines means that the statement defines such a column. AddsPrimary means that the table had no primary key
+	// before, and DropsPrimary that it had one.
+	Defines, AddsPrimary, DropsPrimary bool
+}
+
+// Numbering returns zero for any other statement than ALTER TABLE.
+func (s *Statement) Numbering() Numbering {
+	p := s.whole()
+	for p.Accept("SET STATEMENT") {
+		p.skipTo("FOR")
+	}
+	if !p.Accept("ALTER TABLE", "ALTER ONLINE TABLE") {
+		return Numbering{}
+	}
+	drops := p.has("DROP PRIMARY KEY")
+	return Numbering{p.hasNumbering(), p.has("PRIMARY KEY") && !drops, drops}
+}
+
 // VaryingValue says why an expression or the body of a trigger can have another result in a replay, or returns "".
 func VaryingValue(text string) string { return (&Statement{Text: text}).whole().varyingValue() }
 
@@ -155,7 +177,7 @@ var addingKeys = []string{
 }
 
 // varyingColumns judges the clauses of ALTER TABLE. An AUTO_INCREMENT column needs a key. So if MODIFY or CHANGE
-// defines one without a new key, the column had a key before, and its rows have their values.
+// defines one without a new key, the column had a key before, and Numbering has the rest.
 func (p parser) varyingColumns() string {
 	if p.imports() {
 		return "takes its rows from a file"

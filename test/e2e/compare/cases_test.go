@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"kingbus/internal/health"
 	rows "kingbus/internal/mysql/compare"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/test/kit/mysqltest"
@@ -237,6 +238,9 @@ func replaceParent(t *testing.T, s *site) {
 		t.Logf("%s does not have the bug", s.source.Server.Version)
 		s.compare(t, 0, "r1")
 		return
+	}
+	if text := s.stored(t, health.SuspectTables, true); !strings.Contains(text, "wrong rows in d.c, because") {
+		t.Errorf("got %s", text)
 	}
 	t.Log(s.compare(t, 4, "r1").want(t, 4, "d.c: 2 rows", "id=1: only db1 has this row", "id=2: only db1").text)
 }

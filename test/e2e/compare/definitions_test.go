@@ -129,4 +129,12 @@ func numberedRows(t *testing.T, s *site) {
 	s.compare(t, 0, "--if-older-than=1h").want(t, 0, "in the selected tables: 1 table equal")
 	s.stored(t, health.SuspectTables, false)
 	s.compare(t, 0, "--if-older-than=1h").want(t, 0, "nothing was compared")
+
+	s.write(t, "CREATE TABLE d.keyed (id INT PRIMARY KEY); CREATE TABLE d.keyless (id INT, KEY (id)); "+
+		"INSERT INTO d.keyed VALUES (1); INSERT INTO d.keyless VALUES (NULL), (0); "+
+		"ALTER TABLE d.keyed MODIFY id BIGINT AUTO_INCREMENT; ALTER TABLE d.keyless MODIFY id INT AUTO_INCREMENT")
+	if text := s.stored(t, health.SuspectTables, true); !strings.Contains(text, "wrong rows in d.keyless, because") {
+		t.Errorf("got %s", text)
+	}
+	s.compare(t, 0, "--if-older-than=1h").want(t, 0, "in the selected tables: 1 table equal")
 }

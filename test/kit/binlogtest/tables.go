@@ -18,11 +18,25 @@ func (w *Writer) Update(dst []byte, table string, before, after []byte) []byte {
 	return w.change(dst, table, binlog.TypeUpdateRows, before, after)
 }
 
+// Replace appends a transaction in which one statement deletes a row of such a table, and inserts one. Both rows
+// events have the flags.
+func (w *Writer) Replace(dst []byte, table string, flags byte) []byte {
+	const id, statementEnd, rest = "\x07\x00\x00\x00\x00\x00", 1, "\x00\x02\x00\x01\x01\x00\x00\x00\x00\x00"
+	dst = w.tableMap(w.query(w.gtid(dst), "BEGIN"), table)
+	dst = w.event(dst, binlog.TypeDeleteRows, 0, slices.Concat([]byte(id), []byte{flags}, []byte(rest)))
+	dst = w.event(dst, binlog.TypeWriteRows, 0, slices.Concat([]byte(id), []byte{flags | statementEnd}, []byte(rest)))
+	return w.event(dst, binlog.TypeXID, 0, make([]byte, 8))
+}
+
+const tableID = "\x07\x00\x00\x00\x00\x00\x01\x00" // with the flags
+
+func (w *Writer) tableMap(dst []byte, table string) []byte {
+	return w.event(dst, binlog.TypeTableMap, 0,
+		slices.Concat([]byte(tableID+"\x01d\x00"), []byte{byte(len(table))}, []byte(table+"\x00\x01\xfc\x01\x04\x00")))
+}
+
 func (w *Writer) change(dst []byte, table string, kind binlog.EventType, value, after []byte) []byte {
-	const id = "\x07\x00\x00\x00\x00\x00\x01\x00" // with the flags
-	dst = w.query(w.gtid(dst), "BEGIN")
-	dst = w.event(dst, binlog.TypeTableMap, 0,
-		slices.Concat([]byte(id+"\x01d\x00"), []byte{byte(len(table))}, []byte(table+"\x00\x01\xfc\x01\x04\x00")))
+	dst = w.tableMap(w.query(w.gtid(dst), "BEGIN"), table)
 	image := func(v []byte) []byte {
 		return append(binary.LittleEndian.AppendUint32([]byte{0}, uint32(len(v))), v...)
 	}
@@ -30,7 +44,7 @@ func (w *Writer) change(dst []byte, table string, kind binlog.EventType, value, 
 	if kind == binlog.TypeUpdateRows {
 		images = slices.Concat([]byte{1}, images, image(after))
 	}
-	dst = w.event(dst, kind, 0, append([]byte(id+"\x02\x00\x01\x01"), images...))
+	dst = w.event(dst, kind, 0, append([]byte(tableID+"\x02\x00\x01\x01"), images...))
 	return w.event(dst, binlog.TypeXID, 0, make([]byte, 8))
 }
 
