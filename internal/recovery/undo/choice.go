@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/base64"
 	"fmt"
-	"strings"
 )
 
 // A script needs BINLOG statements that run only under a condition. SQL has no IF outside of stored programs.
@@ -18,10 +17,9 @@ import (
 // once, and the BINLOG statement runs. Its comment hides the rest of the line, which can have further choices.
 
 // choice is a BINLOG statement with a condition.
-type choice struct{ condition, base64 string }
-
-func newChoice(events []byte, condition string, args ...any) choice {
-	return choice{fmt.Sprintf(condition, args...), base64.StdEncoding.EncodeToString(events)}
+type choice struct {
+	condition string
+	events    []byte
 }
 
 // setModes defines the two values of sql_mode.
@@ -32,18 +30,22 @@ const setModes = "SET @kingbus_no = @@sql_mode, @kingbus_yes = CONCAT(@@sql_mode
 func (s *script) runFirst(choices ...choice) {
 	size := 0
 	for _, c := range choices {
-		size += len(c.base64)
+		size += base64.StdEncoding.EncodedLen(len(c.events))
 	}
 	s.checkSize(size)
-	parts := make([]string, len(choices))
+	s.run("") // it separates the first choice from an earlier statement
 	for i, c := range choices {
-		mode := "IF(" + c.condition + ",@kingbus_yes,@kingbus_no)"
+		b := s.packet.AvailableBuffer()
 		if i == 0 {
-			mode = fmt.Sprintf("IF(%s,%s,'see the first error'),@kingbus_undo=%d", s.inOrder(), mode, s.packets+1)
+			b = fmt.Appendf(b, "SET sql_mode=IF(%s,IF(%s,@kingbus_yes,@kingbus_no),'see the first error'),"+
+				"@kingbus_undo=%d", s.inOrder(), c.condition, s.packets+1)
+		} else {
+			b = fmt.Appendf(b, ";SET sql_mode=IF(%s,@kingbus_yes,@kingbus_no)", c.condition)
 		}
-		parts[i] = "SET sql_mode=" + mode + `;DO '\';SET sql_mode=@kingbus_no;BINLOG "` + c.base64 + `" #'`
+		b = base64.StdEncoding.AppendEncode(append(b, `;DO '\';SET sql_mode=@kingbus_no;BINLOG "`...), c.events)
+		s.packet.Write(append(b, `" #'`...))
 	}
-	s.run(strings.Join(parts, ";") + "\n")
+	s.packet.WriteByte('\n')
 	s.packets++
 	s.afterBinlog = true
 	s.send()
@@ -93,7 +95,7 @@ func (s *script) branch(statements []string, condition string, packets func()) (
 }
 
 // comment begins a packet with the result of branch. Inside the line of a stretch, the comment needs an end. No
-// name or literal can end it earlier, because none has a slash or a line break: see special.
+// name or literal can end it earlier, because none has a slash or a line break: see hasSpecial.
 func (s *script) comment(text []byte, bypass string) {
 	s.bypass = bypass
 	if s.stretch.writing {

@@ -106,7 +106,7 @@ func (d *decoder) fill(c *change, record uint64) {
 		return
 	}
 	if d.req.SkipChanged {
-		c.text = c.describe(r)
+		c.text = d.describe(c)
 	}
 	written := s.stored
 	if c.byColumn() {

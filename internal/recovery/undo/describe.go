@@ -32,16 +32,29 @@ func (s *shape) named(r *rows.Reader) (*rows.Image, []int) {
 	return m, s.key
 }
 
-// list returns a=1, b=2 and so on. It returns "" for an image that the event lacks.
-func (s *shape) list(m *rows.Image, columns []int, text func(*rows.Column, rows.Cell) string) string {
+// appendText appends the text of a value.
+type appendText func([]byte, *rows.Column, rows.Cell) []byte
+
+// appendList appends a=1, b=2 and so on. It appends nothing for an image that the event lacks.
+func (s *shape) appendList(dst []byte, m *rows.Image, columns []int, text appendText) []byte {
 	if m.Raw == nil {
-		return ""
+		return dst
 	}
-	parts := make([]string, len(columns))
 	for n, i := range columns {
-		parts[n] = strings.Map(visible, s.def.Columns[i].Name) + "=" + text(&s.layout.Columns[i], m.Cell(i))
+		if n > 0 {
+			dst = append(dst, ", "...)
+		}
+		dst = append(append(dst, visibleText(s.def.Columns[i].Name)...), '=')
+		dst = text(dst, &s.layout.Columns[i], m.Cell(i))
 	}
-	return strings.Join(parts, ", ")
+	return dst
+}
+
+func visibleText(s string) string {
+	if printableASCII(s) {
+		return s
+	}
+	return strings.Map(visible, s)
 }
 
 // visible replaces the characters that a terminal would act on. The mysql client escapes tabs and newlines.
@@ -55,16 +68,17 @@ func visible(r rune) rune {
 // label names the present row in a plan.
 func (s *shape) label(r *rows.Reader) string {
 	m, columns := s.named(r)
-	return s.list(m, columns, shortText)
+	return string(s.appendList(nil, m, columns, appendShort))
 }
 
 // describe returns the whole values of the present row, which is that of the change.
-func (c *change) describe(r *rows.Reader) *rowText {
-	s := c.shape
-	m, key := s.named(r)
-	return &rowText{
-		s.list(m, key, wholeText), s.list(&r.Before, c.shown(), wholeText), s.list(&r.After, c.shown(), wholeText),
+func (d *decoder) describe(c *change) *rowText {
+	list := func(m *rows.Image, columns []int) string {
+		d.forms = c.shape.appendList(d.forms[:0], m, columns, appendWhole)
+		return string(d.forms)
 	}
+	r := &d.reader
+	return &rowText{list(c.shape.named(r)), list(&r.Before, c.shown()), list(&r.After, c.shown())}
 }
 
 // sample returns the present row, which is that of the change, for a plan.
@@ -97,32 +111,32 @@ func shorten(text string) string {
 	return strings.ToValidUTF8(text[:maxValue], "") + "…"
 }
 
-func shortText(c *rows.Column, cell rows.Cell) string {
+func appendShort(dst []byte, c *rows.Column, cell rows.Cell) []byte {
 	if cell.Null {
-		return "NULL"
+		return append(dst, "NULL"...)
 	}
-	return shorten(c.Value(cell).Text)
+	return append(dst, shorten(c.Value(cell).Text)...)
 }
 
 func sampleText(c *rows.Column, cell rows.Cell) string { return shorten(wholeText(c, cell)) }
 
-var quoter = strings.NewReplacer(`'`, `''`, `\`, `\\`)
-
 // wholeText returns a value as an SQL literal, which is readable if the value is.
-func wholeText(c *rows.Column, cell rows.Cell) string {
+func wholeText(c *rows.Column, cell rows.Cell) string { return string(appendWhole(nil, c, cell)) }
+
+func appendWhole(dst []byte, c *rows.Column, cell rows.Cell) []byte {
 	v, f := c.Value(cell), formOf(c.Type)
-	text := strings.Map(visible, v.Text)
+	text := visibleText(v.Text)
 	binary := (f == formHex || f == formHash) && c.Format == rows.FormatPlain &&
 		(c.Charset == nil || c.Charset.Binary())
 	switch {
 	case v.Null:
-		return "NULL"
+		return append(dst, "NULL"...)
 	case v.Absent, f == formNumber, f == formFloat, c.Type == rows.TypeBit:
-		return text
+		return append(dst, text...)
 	case binary, v.Inexact != "", text != v.Text:
-		if literal, err := c.AppendLiteral(nil, cell); err == nil {
-			return string(literal)
+		if withLiteral, err := c.AppendLiteral(dst, cell); err == nil {
+			return withLiteral
 		}
 	}
-	return "'" + quoter.Replace(text) + "'"
+	return appendQuoted(dst, text)
 }

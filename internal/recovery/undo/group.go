@@ -3,6 +3,7 @@ package undo
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"kingbus/internal/mysql/rows"
@@ -247,13 +248,13 @@ func (s *script) applyAllOrEach(r *round, g *group, stamps bool, verify []string
 	if stamps {
 		all = "@kingbus_same & " + all
 	}
-	s.runFirst(newChoice(s.events.members(g.members, stamps), "%s", all))
+	s.runFirst(choice{all, s.events.members(g.members, stamps)})
 	var usual, rare []string
 	if g.shape.counted {
 		usual, rare, verify = s.countInserted(g.members, all), verify, nil
 	}
 	if s.req.SkipChanged && len(g.members) == len(r.members) {
-		rare, r.reported = append(rare, r.report()), true
+		rare, r.reported = append(rare, s.skippedRows(r)), true
 	}
 	s.writeIf(usual, "@kingbus_todo AND NOT ("+all+")", func() {
 		s.guard("SET @kingbus_each = IF(" + all + ", 0, @kingbus_do)")
@@ -276,11 +277,11 @@ func (s *script) countInserted(members []*member, condition string) []string {
 // applyEach writes a packet for each member, which undoes it if it is in @kingbus_each.
 func (s *script) applyEach(g *group, stamps bool) {
 	for i, m := range g.members {
-		var choices []choice
+		choices, bit := make([]choice, 0, 2), strconv.FormatUint(m.bit, 10)
 		if stamps {
-			choices = append(choices, newChoice(s.events.members(g.members[i:i+1], true),
-				"@kingbus_each&@kingbus_same&%d", m.bit))
+			events := slices.Clone(s.events.members(g.members[i:i+1], true))
+			choices = append(choices, choice{"@kingbus_each&@kingbus_same&" + bit, events})
 		}
-		s.runFirst(append(choices, newChoice(s.events.members(g.members[i:i+1], false), "@kingbus_each&%d", m.bit))...)
+		s.runFirst(append(choices, choice{"@kingbus_each&" + bit, s.events.members(g.members[i:i+1], false)})...)
 	}
 }

@@ -166,7 +166,7 @@ func (s *script) writeRound(r *round) {
 		s.pending = append(s.pending, "SET "+marks+"@kingbus_skip = @kingbus_skip & @kingbus_todo", s.tally(r))
 		s.pending = append(s.pending, r.findHalfRows()...)
 		if !r.reported {
-			s.writeIf(nil, "@kingbus_skip", func() { s.write([]string{r.report()}, nil) })
+			s.writeIf(nil, "@kingbus_skip", func() { s.write([]string{s.skippedRows(r)}, nil) })
 		}
 	}
 }
@@ -227,17 +227,23 @@ func (s *script) tally(r *round) string {
 		split.String() + ", @kingbus_part = " + part
 }
 
-// report returns the query that prints the skipped changes of the round.
-func (r *round) report() string {
-	column := func(text func(*member) string) string {
-		list := make([]string, len(r.members))
-		for i := range list {
-			list[i] = literal(text(&r.members[i]))
+// skippedRows returns the query that prints the skipped changes of the round.
+func (s *script) skippedRows(r *round) string {
+	b := s.scratch[:0]
+	column := func(text func(*member) string, after string) {
+		first, equal := text(&r.members[0]), 1
+		for equal < len(r.members) && text(&r.members[equal]) == first {
+			equal++
 		}
-		if !slices.ContainsFunc(list, func(l string) bool { return l != list[0] }) {
-			return list[0]
+		if equal == len(r.members) {
+			b = append(appendLiteral(b, first), after...)
+			return
 		}
-		return "ELT(n+1," + strings.Join(list, ",") + ")"
+		b = append(b, "ELT(n+1"...)
+		for i := range r.members {
+			b = appendLiteral(append(b, ','), text(&r.members[i]))
+		}
+		b = append(append(b, ')'), after...)
 	}
 	const eight = "(SELECT 0 n UNION SELECT 1 UNION SELECT 2 UNION SELECT 3 UNION SELECT 4 UNION SELECT 5 UNION " +
 		"SELECT 6 UNION SELECT 7)"
@@ -245,15 +251,16 @@ func (r *round) report() string {
 	if named != "" {
 		named = "WHEN (0" + named + ")>>n&1 THEN '" + whyRow + "' "
 	}
-	why := fmt.Sprintf("IFNULL(NULLIF(%s,''),CASE 1 %sWHEN @kingbus_key>>n&1 THEN '%s' WHEN @kingbus_child>>n&1 THEN "+
-		"'%s' WHEN @kingbus_parent>>n&1 THEN '%s' ELSE '%s' END)",
-		column(func(m *member) string { return m.why }), named, whyKey, whyHasChild, whyNoParent, whyChanged)
-	return "SELECT 'skipped' AS `kingbus undo`, " +
-		column(func(m *member) string { return strings.Map(visible, m.shape.String()) }) + " AS `table`, " +
-		column(func(m *member) string { return m.text.key }) + " AS `row`, " +
-		column(func(m *member) string { return m.text.before }) + " AS `old`, " +
-		column(func(m *member) string { return m.text.after }) + " AS `new`, " +
-		column(func(m *member) string { return m.transaction }) + " AS `transaction`, " + why + " AS `why` " +
-		"FROM (SELECT a.n*8+b.n n FROM " + eight + " a, " + eight + " b) bits " +
-		"WHERE @kingbus_skip&@kingbus_todo AND @kingbus_skip>>n&1 ORDER BY n LIMIT 64"
+	b = append(b, "SELECT 'skipped' AS `kingbus undo`, "...)
+	column(func(m *member) string { return visibleText(m.shape.String()) }, " AS `table`, ")
+	column(func(m *member) string { return m.text.key }, " AS `row`, ")
+	column(func(m *member) string { return m.text.before }, " AS `old`, ")
+	column(func(m *member) string { return m.text.after }, " AS `new`, ")
+	column(func(m *member) string { return m.transaction }, " AS `transaction`, IFNULL(NULLIF(")
+	column(func(m *member) string { return m.why }, ",''),")
+	b = fmt.Appendf(b, "CASE 1 %sWHEN @kingbus_key>>n&1 THEN '%s' WHEN @kingbus_child>>n&1 THEN '%s' "+
+		"WHEN @kingbus_parent>>n&1 THEN '%s' ELSE '%s' END) AS `why` ", named, whyKey, whyHasChild, whyNoParent, whyChanged)
+	s.scratch = append(b, "FROM (SELECT a.n*8+b.n n FROM "+eight+" a, "+eight+" b) bits "+
+		"WHERE @kingbus_skip&@kingbus_todo AND @kingbus_skip>>n&1 ORDER BY n LIMIT 64"...)
+	return string(s.scratch)
 }

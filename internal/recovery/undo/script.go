@@ -46,6 +46,8 @@ type script struct {
 	afterBinlog bool
 	// outer has the packets of a branch, and inner those of a branch in a stretch.
 	outer, inner bytes.Buffer
+	// scratch is memory for skippedRows.
+	scratch []byte
 	// bypass is the condition under which the client may have left out the previous packets: see writeIf.
 	bypass string
 	// pending has the statements that check the previous step.

@@ -12,21 +12,43 @@ import (
 func textLiteral(s string) string { return "_utf8mb4 X'" + hex.EncodeToString([]byte(s)) + "'" }
 
 // literal returns a string as an expression that every client sends unchanged, and that is readable if possible.
-func literal(s string) string {
-	if strings.ContainsFunc(s, special) {
-		return textLiteral(s)
+func literal(s string) string { return string(appendLiteral(nil, s)) }
+
+func appendLiteral(dst []byte, s string) []byte {
+	if hasSpecial(s) {
+		return append(dst, textLiteral(s)...)
 	}
-	return "'" + strings.ReplaceAll(s, "'", "''") + "'"
+	return appendQuoted(dst, s)
 }
 
-// special reports whether the mysql client may treat a character specially, even in quotes. That depends
-// on its version, its options and its character set.
-func special(r rune) bool { return r < ' ' || r > '~' || r == '\\' || r == '/' }
+// appendQuoted appends a string in quotes, and doubles its quotes and backslashes.
+func appendQuoted(dst []byte, s string) []byte {
+	dst = append(dst, '\'')
+	for part := range strings.SplitAfterSeq(strings.ReplaceAll(s, `\`, `\\`), "'") {
+		dst = append(append(dst, part...), '\'') // the quote after the last part ends the string
+	}
+	return dst
+}
+
+// hasSpecial reports whether the mysql client may treat a character of a text specially, even in quotes. That
+// depends on its version, its options and its character set.
+func hasSpecial(s string) bool {
+	return !printableASCII(s) || strings.Contains(s, `\`) || strings.Contains(s, "/")
+}
+
+func printableASCII(s string) bool {
+	for i := range len(s) {
+		if s[i] < ' ' || s[i] > '~' {
+			return false
+		}
+	}
+	return true
+}
 
 // safe returns a statement in a form that every client sends unchanged. A statement with unusual names is
 // hexadecimal, and the server prepares it.
 func safe(statement string) string {
-	if !strings.ContainsFunc(statement, special) {
+	if !hasSpecial(statement) {
 		return statement
 	}
 	return "SET @kingbus_sql = " + textLiteral(statement) + runText
@@ -38,7 +60,7 @@ const runText = "; PREPARE kingbus FROM @kingbus_sql; EXECUTE kingbus"
 // harmless returns text for a comment or a message. It has no characters that could end either.
 func harmless(text string) string {
 	return strings.Map(func(r rune) rune {
-		if special(r) || strings.ContainsRune("'\"`,;", r) {
+		if hasSpecial(string(r)) || strings.ContainsRune("'\"`,;", r) {
 			return '?'
 		}
 		return r

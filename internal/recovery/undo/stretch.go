@@ -84,7 +84,7 @@ func (s *script) flushStretch() {
 	verify := append(s.countInserted(members, "@kingbus_all"), s.tallyAll(members))
 	s.write([]string{safe("SET @kingbus_all = IFNULL(" + s.skipsNone(rounds) + ", FALSE)")}, nil)
 	slices.Reverse(members) // the original order fills pages faster
-	s.runFirst(newChoice(s.events.members(members, false), "@kingbus_all"))
+	s.runFirst(choice{"@kingbus_all", s.events.members(members, false)})
 	s.comment(s.branch(verify, "NOT @kingbus_all", func() {
 		s.stretch.writing = true
 		s.guard(s.require("NOT @kingbus_all", "the client has misread the script. Run it with the mysql client"))
