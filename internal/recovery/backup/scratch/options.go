@@ -67,6 +67,9 @@ func (s *Server) options(here installation) []string {
 		"--innodb-buffer-pool-load-at-startup=OFF", "--innodb-buffer-pool-dump-at-shutdown=OFF")
 	if s.cfg.Recipient == nil { // an empty server lacks the tables of time zones and stopwords
 		args = append(args, s.inherit(sysvar.Replay)...)
+		// The page cache has the files of a new copy, or the next step reads them again. With O_DIRECT, a scan of a
+		// table would wait for the disk, and take several times as long.
+		args = append(args, "--loose-innodb-flush-method=fsync")
 	}
 	if Keyring(s.cfg.DataDir) != "" {
 		args = append(args, s.inherit(sysvar.Keyring)...)

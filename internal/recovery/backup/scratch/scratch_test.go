@@ -213,6 +213,13 @@ func TestServer(t *testing.T) {
 				if v := st.Variables; st.Channel != nil || v["event_scheduler"] == "ON" || len(remote) > 0 {
 					t.Errorf("channel %v, scheduler %s, engines %v", st.Channel, v["event_scheduler"], remote)
 				}
+				if err == nil && c.MariaDB() { // the tests give a MySQL another innodb_flush_method
+					var cached []string
+					cached, err = instance.Column(ctx, c, "SELECT @@innodb_data_file_buffering + 0")
+					if strings.Join(cached, "") != "1" {
+						t.Errorf("innodb_data_file_buffering is %v", cached)
+					}
+				}
 				return err
 			}))
 			must(t, s.Stop(ctx))
