@@ -155,7 +155,7 @@ func (c *creation) read(ctx context.Context) (err error) {
 	if err := c.copy.Settle(ctx, s); err != nil {
 		return err
 	}
-	if err := c.copy.AwaitArchive(ctx, func(a *archived.Archive) error { return c.doubtRecords(ctx, a) }); err != nil {
+	if err := c.copy.AwaitFurther(ctx, func(a *archived.Archive) error { return c.doubtRecords(ctx, a) }); err != nil {
 		return err
 	}
 	m := &c.copy.Manifest

@@ -116,7 +116,7 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 		slices.SortStableFunc(left, byRank)
 		d := left[0]
 		left = left[1:]
-		err := c.copy.AwaitArchive(ctx, func(a *archived.Archive) error { return c.compareDonor(ctx, a, d) })
+		err := c.copy.AwaitFurther(ctx, func(a *archived.Archive) error { return c.compareDonor(ctx, a, d) })
 		if err != nil {
 			refusals = append(refusals, refusedDonor{d.Name, fmt.Errorf("%s: %w", d.Name, err)})
 			continue

@@ -27,11 +27,17 @@ func (e *UnarchivedError) Unwrap() error { return e.Err }
 
 // AwaitArchive calls judge with ever newer views of the archive, while it returns restore.ErrUnarchived. After
 // c.Wait, that error becomes an *UnarchivedError.
-func (c *Copy) AwaitArchive(ctx context.Context, judge func(*archived.Archive) error) (err error) {
-	c.Progress("comparing with the archive", "", 0, 0)
+func (c *Copy) AwaitArchive(ctx context.Context, judge func(*archived.Archive) error) error {
 	if err := c.CloseArchive(); err != nil {
 		return err
 	}
+	return c.AwaitFurther(ctx, judge)
+}
+
+// AwaitFurther is AwaitArchive, but begins with the last view, because each new one loads the newest binlog file. Use
+// it if judge asks only about facts from before that view.
+func (c *Copy) AwaitFurther(ctx context.Context, judge func(*archived.Archive) error) (err error) {
+	c.Progress("comparing with the archive", "", 0, 0)
 	c.Archive, err = archived.Await(ctx, c.openOrExplain, c.Wait, c.explained(judge))
 	if errors.Is(err, disaster.ErrNoFiles) {
 		return fmt.Errorf("after %s, %w. `kingbus status` shows whether the cluster follows a source", c.Wait, err)
@@ -42,8 +48,11 @@ func (c *Copy) AwaitArchive(ctx context.Context, judge func(*archived.Archive) e
 	return err
 }
 
-// openOrExplain opens the archive, and shows why a new archive makes the command wait.
+// openOrExplain returns the open view, or else opens the archive. It shows why a new archive makes the command wait.
 func (c *Copy) openOrExplain(ctx context.Context) (*archived.Archive, error) {
+	if c.Archive != nil {
+		return c.Archive, nil
+	}
 	a, err := c.Open(ctx)
 	if errors.Is(err, disaster.ErrNoFiles) {
 		c.showWait(err)

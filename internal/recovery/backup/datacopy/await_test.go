@@ -48,3 +48,22 @@ func TestAwaitsFirstFile(t *testing.T) {
 		})
 	}
 }
+
+// TestViews: each view loads the newest binlog file, which can have a gigabyte.
+func TestViews(t *testing.T) {
+	c, opened := Copy{}, 0
+	c.Progress = func(string, string, uint64, uint64) {}
+	c.Open = func(context.Context) (*archived.Archive, error) {
+		opened++
+		return &archived.Archive{}, nil
+	}
+	for i, step := range []struct {
+		await func(context.Context, func(*archived.Archive) error) error
+		want  int
+	}{{c.AwaitFurther, 1}, {c.AwaitFurther, 1}, {c.AwaitArchive, 2}, {c.AwaitFurther, 2}} {
+		wantError(t, step.await(t.Context(), func(*archived.Archive) error { return nil }), "")
+		if opened != step.want {
+			t.Errorf("step %d: the archive was opened %d times, want %d", i, opened, step.want)
+		}
+	}
+}
