@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"kingbus/internal/mysql/lexer"
 )
@@ -109,13 +110,23 @@ func (t *Table) insert(old, now *session, progress Progress) checksum {
 	limit, _ := strconv.Atoi(now.row("SELECT @@max_allowed_packet AS n")["n"]) // it is empty after an error
 	limit -= len(head) + 2
 	var batch, values []byte
-	var done, read uint64
+	var sent, read uint64
+	// The source inserts a batch while the next one is built. Only wait passes its error on to now.
+	var inserting sync.WaitGroup
+	inserter := *now
+	wait := func() {
+		inserting.Wait()
+		now.err = inserter.err
+		progress("copying "+t.Name, sent, t.Rows)
+	}
 	flush := func() {
-		if read > done {
-			now.exec(head + string(batch[1:]))
+		wait()
+		if read > sent && now.err == nil {
+			sql := head + string(batch[1:])
+			inserting.Go(func() { inserter.exec(sql) })
+			sent = read
 		}
-		batch, done = batch[:0], read
-		progress("copying "+t.Name, done, t.Rows)
+		batch = batch[:0]
 	}
 	sum := t.scan(old, t.from, func(row [][]byte) error {
 		if refusesRow(now.err) { // an error would close the connection, which the next attempt needs
@@ -127,7 +138,7 @@ func (t *Table) insert(old, now *session, progress Progress) checksum {
 		if values = t.appendRow(append(values[:0], ','), row); len(values) > limit {
 			return fmt.Errorf("a row needs %d bytes: raise max_allowed_packet at the source", len(head)+len(values))
 		}
-		if read-done == batchRows || len(batch)+len(values) > min(batchBytes, limit) {
+		if read-sent == batchRows || len(batch)+len(values) > min(batchBytes, limit) {
 			flush()
 		}
 		batch = append(batch, values...)
@@ -137,6 +148,7 @@ func (t *Table) insert(old, now *session, progress Progress) checksum {
 	if old.err == nil {
 		flush()
 	}
+	wait()
 	return sum
 }
 
