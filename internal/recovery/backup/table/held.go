@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,6 +36,7 @@ type heldProgram struct {
 	Kind, Create string
 	Name         lexer.TableName
 	Shown        map[string]string
+	Title        string // Program.Name, or "" in a file of 0.9.0
 }
 
 // hold sets p.Held.
@@ -50,7 +52,8 @@ func (p *Plan) hold(tables []*Table, now *session) error {
 		h.Tables = append(h.Tables, held)
 	}
 	for _, program := range p.Programs {
-		h.Programs = append(h.Programs, heldProgram{program.Kind, program.create, program.name, program.shown})
+		h.Programs = append(h.Programs,
+			heldProgram{program.Kind, program.create, program.name, program.shown, program.Name})
 	}
 	if now.err == nil {
 		p.Held = h
@@ -101,7 +104,8 @@ func (h *Held) Finish(ctx context.Context, source mysqlctl.Conn, progress Progre
 	}
 	for _, held := range h.Programs {
 		p.Programs = append(p.Programs, Program{
-			Kind: held.Kind, Name: held.Name.String(), name: held.Name, shown: held.Shown, create: held.Create,
+			Kind: held.Kind, Name: cmp.Or(held.Title, held.Name.String()), name: held.Name, shown: held.Shown,
+			create: held.Create,
 		})
 	}
 	if now.err != nil {

@@ -142,7 +142,7 @@ func TestRealServers(t *testing.T) {
 				"types": allTypes, "table": droppedTable, "database": droppedDatabase, "failures": failures,
 				"keys": foreignKeys, "definitions": exactDefinitions, "zones": zones, "related": relatedObjects,
 				"kept": keptTables, "logged": loggedZone, "old": oldTables, "stopwords": stopwords,
-				"sequences": sequences, "json": documents,
+				"sequences": sequences, "json": documents, "grants": routineGrants,
 			} {
 				if name == "json" && p.flavour.MariaDB() { // it stores JSON as text, which allTypes covers
 					continue
