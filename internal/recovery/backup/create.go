@@ -147,6 +147,8 @@ func (c *creation) begin(version, data string) (err error) {
 // read runs the scratch server on the copy, and completes the manifest.
 func (c *creation) read(ctx context.Context) (err error) {
 	c.Progress("starting the copy", "", 0, 0)
+	endSync := scratch.SyncAhead(c.copy.Server.DataDir) // the disk works while the server reads from the page cache
+	defer func() { err = errors.Join(err, endSync()) }()
 	s, err := scratch.Start(ctx, c.copy.Server)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -58,10 +59,33 @@ func CheckWritable(dir string) error {
 }
 
 // SyncTree syncs all files and directories. A server does not sync those of MyISAM.
-func SyncTree(dir string) error {
-	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.IsDir() && !e.Type().IsRegular() {
+func SyncTree(dir string) error { return syncTree(dir, new(atomic.Bool)) }
+
+// SyncAhead syncs a directory in the background, so that a later SyncTree has little to do. A server may use the
+// directory meanwhile. end waits for the present file. Its error counts, because Linux reports a failed write only
+// once.
+func SyncAhead(dir string) (end func() error) {
+	var ended atomic.Bool
+	result := make(chan error, 1)
+	go func() { result <- syncTree(dir, &ended) }()
+	return func() error {
+		ended.Store(true)
+		if err := <-result; !errors.Is(err, fs.ErrNotExist) { // a server removes files
 			return err
+		}
+		return nil
+	}
+}
+
+func syncTree(dir string, ended *atomic.Bool) error {
+	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		switch {
+		case err != nil || !e.IsDir() && !e.Type().IsRegular():
+			return err
+		case ended.Load():
+			return fs.SkipAll
+		case e.IsDir() && e.Name() == "lost+found": // only root can open it
+			return fs.SkipDir
 		}
 		f, err := os.Open(path)
 		if err != nil {

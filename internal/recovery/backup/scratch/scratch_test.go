@@ -69,6 +69,15 @@ func TestInspect(t *testing.T) {
 	refused(t, NeedSpace(original, 1<<62), "MiB free")
 }
 
+// TestSyncAhead: a file that a server has removed is no failure, but each other error is.
+func TestSyncAhead(t *testing.T) {
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))
+	must(t, SyncAhead(dir)())
+	must(t, SyncAhead(filepath.Join(dir, "removed"))())
+	refused(t, SyncAhead(filepath.Join(dir, "file", "below"))(), "not a directory")
+}
+
 // TestConfined checks that a program reaches only what it was given, as far as this kernel can enforce that.
 func TestConfined(t *testing.T) {
 	bash, parent := "/bin/bash", mysqltest.OpenDir(t)
