@@ -49,6 +49,8 @@ type backedUp struct {
 	node   *kingbus
 	bucket store
 	mysqld string
+	// progress also gets the standard error of commands. It may be nil.
+	progress io.Writer
 }
 
 // withBackup makes the data and a backup in S3, and runs a measurement.
@@ -192,6 +194,9 @@ func (u *backedUp) runTo(ctx context.Context, stdout io.Writer, name string, arg
 	cmd := exec.CommandContext(ctx, u.cfg.Kingbus, slices.Concat(args, u.node.args, []string{"--mysqld", u.mysqld})...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "KINGBUS_") })
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(cmd.Env, u.bucket.env...), stdout, &out
+	if u.progress != nil {
+		cmd.Stderr = io.MultiWriter(&out, u.progress)
+	}
 	began := time.Now()
 	p, err := child.Start(cmd)
 	if err != nil {

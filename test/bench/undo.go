@@ -17,11 +17,37 @@ const ordersTable = `CREATE DATABASE shop; USE shop;
 CREATE TABLE orders (id INT PRIMARY KEY, placed DATETIME(6), total DECIMAL(10,2), note VARCHAR(100));
 INSERT INTO orders SELECT seq, NOW(6), seq / 100, SHA2(seq, 256) FROM seq_1_to_%d`
 
+// wideOrders creates a table of a shop with a name, and a number of rows of about 900 bytes. They have a unique text,
+// three other indexes, and JSON with prices. It works with MySQL and MariaDB.
+const wideOrders = `CREATE DATABASE shop; USE shop;
+CREATE TABLE %[1]s (id BIGINT PRIMARY KEY, customer INT, uuid CHAR(36) NOT NULL, state VARCHAR(12),
+  total DECIMAL(10,2), email VARCHAR(100), created DATETIME, details JSON, note TEXT,
+  UNIQUE KEY (uuid), KEY (customer), KEY (email), KEY (state, created));
+INSERT INTO %[1]s WITH RECURSIVE s (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM s WHERE n < 999)
+SELECT i, c MOD 50000, LEFT(h, 36), ELT(1 + c MOD 4, 'open', 'paid', 'sent', 'done'), c MOD 99999 / 100,
+  CONCAT(MID(h, 37, 10), '@example.org'), '2026-01-01' + INTERVAL i * 20 SECOND,
+  CONCAT('{"ship":{"name":"', MID(h, 40, 14), '","street":"Long Street ', c MOD 200, '","zip":"', c MOD 99999,
+    '","country":"DE"},"tags":["web","gift"],"items":[', REPEAT(CONCAT('{"sku":"', MID(h, 50, 9),
+    '","title":"A plain article of the shop","count":2,"price":', c MOD 90, '.95},'), 3),
+    '{"sku":"post","price":4.9}]}'),
+  CONCAT(REPEAT('Please leave the parcel at the door. ', 2 + c MOD 6), h)
+FROM (SELECT i, CRC32(i) c, SHA2(i, 256) h FROM (SELECT a.n * 1000 + b.n i FROM s a, s b WHERE a.n < %[2]d / 1000) x) y
+ORDER BY i`
+
+// wideRows returns the number of rows for wideOrders.
+func (b *bench) wideRows() int {
+	if b.cfg.Quick {
+		return 10_000
+	}
+	return 100_000
+}
+
 // mistake is a DELETE without WHERE, alone in its binlog file.
 type mistake struct{ gtid, file string }
 
 // undo compares `kingbus undo` with `mariadb-binlog --flashback` for a DELETE of a million rows at a
-// MariaDB: the time to write the script, and the time to run it. It also measures the scripts that skip rows.
+// MariaDB: the time to write the script, and the time to run it. It does the same for wide rows, also with the
+// scripts that skip rows.
 func (b *bench) undo(ctx context.Context) (err error) {
 	n := 1_000_000
 	if b.cfg.Quick {
@@ -56,20 +82,21 @@ func (b *bench) undo(ctx context.Context) (err error) {
 			})
 		}
 	}
-	err = alternate(b.cfg.Runs, with("kingbus"),
-		func() error {
-			return b.undoWith(ctx, "flashback", inst, k, func(m mistake, script string) *exec.Cmd {
+	flashback := func(name string) func() error {
+		return func() error {
+			return b.undoWith(ctx, name, inst, k, func(m mistake, script string) *exec.Cmd {
 				return inst.Tool(ctx, "mysqlbinlog", "--flashback", "--result-file="+script, m.file)
 			})
-		})
-	if err != nil {
+		}
+	}
+	if err := alternate(b.cfg.Runs, with("kingbus"), flashback("flashback")); err != nil {
 		return err
 	}
-	// A fifth of the rows keeps the phase short.
-	if err := inst.Exec(ctx, "DROP DATABASE shop; "+fmt.Sprintf(ordersTable, n/5)); err != nil {
+	if err := inst.Exec(ctx, "DROP DATABASE shop; "+fmt.Sprintf(wideOrders, "orders", b.wideRows())); err != nil {
 		return err
 	}
-	return alternate(b.cfg.Runs, with("plain"), with("skip-changed", "--skip-changed"), with("batch", "--batch=1000"))
+	return alternate(b.cfg.Runs, with("plain"), with("skip-changed", "--skip-changed"), with("batch", "--batch=1000"),
+		flashback("wide flashback"))
 }
 
 // undoWith makes the mistake, and measures one way to undo it. write returns the command that writes
@@ -107,6 +134,7 @@ func (b *bench) undoWith(
 	}
 	b.figures.add("write, "+name, millis, milliseconds(writing))
 	b.figures.add("run, "+name, millis, milliseconds(running))
+	b.figures.add("whole, "+name, millis, milliseconds(writing+running))
 	after, err := inst.QueryRow(ctx, "CHECKSUM TABLE shop.orders")
 	if err == nil && after["Checksum"] != before["Checksum"] {
 		err = fmt.Errorf("%s: the table has the checksum %s, and had %s", name, after["Checksum"], before["Checksum"])
