@@ -296,16 +296,16 @@ func (c *cache) begin(p *piece, after int, sought bool) bool {
 	}
 	size, alone := p.to-p.from, len(c.cursors) == 1
 	if sought && size <= c.limit() {
-		alone = alone && !c.makeRoom(size, after, &c.size, c.limit(), onDisk)
+		alone = alone && !c.roomOnDisk(size, after)
 	}
 	switch {
-	case alone && c.makeRoom(size, after, &c.held, memoryPieces*c.piece, inMemory):
+	case alone && c.roomInMemory(size, after):
 		p.data = c.newMemory(size)
 		c.held += size
 	case alone && after > 0: // the reader must go on first
 		return false
 	default:
-		if !c.makeRoom(size, after, &c.size, c.limit(), onDisk) {
+		if !c.roomOnDisk(size, after) {
 			if len(c.stored) == 0 {
 				c.failed(p.of, errors.New("the disk of this node is too full for it"))
 			}
@@ -327,17 +327,6 @@ func (c *cache) begin(p *piece, after int, sought bool) bool {
 	c.clock++
 	p.busy, p.used, p.sought = true, c.clock, sought
 	c.stored = append(c.stored, p)
-	return true
-}
-
-// makeRoom removes pieces in one kind of space, until a new one fits into its limit. They must be needed later
-// than a piece at the given distance. makeRoom returns false if there are too few.
-func (c *cache) makeRoom(size uint64, after int, used *uint64, limit uint64, kind func(*piece) bool) bool {
-	for *used+size > limit {
-		if !c.evict(after, kind) {
-			return false
-		}
-	}
 	return true
 }
 

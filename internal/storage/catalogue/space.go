@@ -27,7 +27,41 @@ const (
 	memoryPieces = 3
 	// blockSize is the size in bytes of a block of memory.
 	blockSize = 256 << 10
+	// maxInMemory and maxOnDisk limit the number of pieces. Even that of a tiny file needs a whole block, or a file
+	// descriptor.
+	maxInMemory, maxOnDisk = 16, 512
 )
+
+// count returns the number of pieces in one kind of space.
+func (c *cache) count(kind func(*piece) bool) (n int) {
+	for _, p := range c.stored {
+		if kind(p) {
+			n++
+		}
+	}
+	return n
+}
+
+// roomInMemory removes pieces from the memory until a new one fits. They must be needed later than a piece at the
+// given distance. It returns false if there are too few.
+func (c *cache) roomInMemory(size uint64, after int) bool {
+	for c.held+size > memoryPieces*c.piece || c.count(inMemory) >= maxInMemory {
+		if !c.evict(after, inMemory) {
+			return false
+		}
+	}
+	return true
+}
+
+// roomOnDisk is roomInMemory for the disk.
+func (c *cache) roomOnDisk(size uint64, after int) bool {
+	for limit := c.limit(); c.size+size > limit || c.count(onDisk) >= maxOnDisk; {
+		if !c.evict(after, onDisk) {
+			return false
+		}
+	}
+	return true
+}
 
 // memory is a space of equal blocks. Only bytes that were written can be read.
 type memory struct{ blocks [][]byte }
