@@ -7,8 +7,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
@@ -152,6 +154,39 @@ func TestChangesMeanwhile(t *testing.T) {
 			}
 		})
 	}
+}
+
+// gathering is a store that sends no binlog file until it is asked for readsAtOnce of them.
+type gathering struct {
+	store.Store
+	asked atomic.Int32
+	all   chan struct{}
+}
+
+func (s *gathering) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	if strings.HasPrefix(name, "binlog/") && strings.Contains(name, ".g1-") && offset == 0 && length < 0 {
+		if s.asked.Add(1) == readsAtOnce {
+			close(s.all)
+		}
+		<-s.all
+	}
+	return s.Store.Get(ctx, name, offset, length)
+}
+
+// TestSeveralAtOnce: without a node, the downloads overlap, and the damage keeps its order.
+func TestSeveralAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBusy(t)
+		files := b.leader.Files()
+		for _, i := range []int{5, 6} {
+			b.must(os.Truncate(filepath.Join(b.dir, files[i].Object), 50))
+		}
+		s := &gathering{Store: b.leader.Store, all: make(chan struct{})}
+		v, err := Verify(t.Context(), archive.New(archive.Config{Store: s}), nil, func(_, _ uint64) {})
+		if err != nil || v.Files != current || len(v.Damaged) != 2 || v.Damaged[0].File != files[5].Name {
+			t.Errorf("%+v, %v", v, err)
+		}
+	})
 }
 
 // TestMissingAndAway: an object is missing, and the store no longer says whether retention has

@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"iter"
 	"slices"
+	"sync"
 	"time"
 
 	"kingbus/internal/raftlog/cluster"
@@ -72,12 +74,9 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 	for _, f := range archived {
 		total += f.Size
 	}
-	for _, f := range archived {
-		progress(out.Bytes, total)
-		compared, err := check(ctx, a, f, n, files)
-		if err != nil && f.Open { // the leader may have replaced a part during its download
-			compared, err = check(ctx, a, f, n, files)
-		}
+	progress(0, total)
+	for f, result := range checkAll(ctx, a, archived, n, files) {
+		compared, err := result.compared, result.err
 		if ctx.Err() != nil {
 			return Verified{}, ctx.Err()
 		}
@@ -104,6 +103,7 @@ func Verify(ctx context.Context, a *archive.Archive, n Node, progress func(done,
 		if compared {
 			out.Compared++
 		}
+		progress(out.Bytes, total)
 	}
 	out.addLacks(audit.Lacks)
 	out.checkRecovery(ctx, a)
@@ -179,6 +179,50 @@ const patience = 10 * time.Second
 func expired(a *archive.Archive, f archive.File) bool {
 	files := a.Files()
 	return len(files) > 0 && number(files[0].Name) > number(f.Name)
+}
+
+// readsAtOnce is how many files are read at a time without a node. A node reads one, because commits need its CPUs
+// and its memory.
+const readsAtOnce = 4
+
+// checked is the result of check.
+type checked struct {
+	compared bool
+	err      error
+}
+
+// checkAll checks the files of an archive, and yields the results in their order.
+func checkAll(
+	ctx context.Context, a *archive.Archive, archived []archive.File, n Node, files stream.Files,
+) iter.Seq2[archive.File, checked] {
+	return func(yield func(archive.File, checked) bool) {
+		var running sync.WaitGroup
+		defer running.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		atOnce := 1
+		if n == nil {
+			atOnce = readsAtOnce
+		}
+		var results []chan checked // of the files from i on
+		for i, f := range archived {
+			for _, next := range archived[i+len(results) : min(i+atOnce, len(archived))] {
+				result := make(chan checked, 1)
+				results = append(results, result)
+				running.Go(func() {
+					compared, err := check(ctx, a, next, n, files)
+					if err != nil && next.Open { // the leader may have replaced a part during its download
+						compared, err = check(ctx, a, next, n, files)
+					}
+					result <- checked{compared, err}
+				})
+			}
+			if !yield(f, <-results[0]) {
+				return
+			}
+			results = results[1:]
+		}
+	}
 }
 
 // check reads a file back. If the file is among the files of the node, check also compares the two.
