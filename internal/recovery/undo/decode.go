@@ -3,6 +3,7 @@ package undo
 import (
 	"cmp"
 	"hash/maphash"
+	"slices"
 	"strings"
 
 	"kingbus/internal/mysql/binlog"
@@ -24,11 +25,13 @@ type decoder struct {
 	*job
 	// tokens says that all changes need their tokens. writes says that chosen ones go into the script.
 	tokens, writes bool
-	reader         rows.Reader
-	changes        []change // of one event
-	sets           map[setKey]*columnSet
-	collations     map[string]*charset.Collation
-	err            error // of the present event
+	// rowKeyOnly leaves out the values of the other unique keys, whose collations take time.
+	rowKeyOnly bool
+	reader     rows.Reader
+	changes    []change // of one event
+	sets       map[setKey]*columnSet
+	collations map[string]*charset.Collation
+	err        error // of the present event
 
 	forms []byte
 	// The arenas only grow. A full one is replaced.
@@ -143,8 +146,11 @@ func (d *decoder) image(c *change, out *image, m *rows.Image) {
 		out.row = d.tokenOf(tokenRow, s.Schema, s.Table)
 	}
 	if d.tokens || c.kind == rows.Update {
+		out.unique = slices.Grow(out.unique, len(s.unique))[:len(s.unique)]
 		for i, columns := range s.unique {
-			out.unique = append(out.unique, refer(d.uniqueValue(s, m, i), columns, writes && d.req.SkipChanged))
+			if !d.rowKeyOnly || i == s.keyAt {
+				out.unique[i] = refer(d.uniqueValue(s, m, i), columns, writes && d.req.SkipChanged)
+			}
 		}
 	}
 	for _, l := range s.parents {

@@ -45,9 +45,11 @@ type group struct {
 // probe is a query that finds the members for which a table has a row with some values.
 type probe struct {
 	probeKind
-	values [][]string
-	terms  []string
-	mask   uint64
+	table   string
+	columns []string
+	values  [][]string
+	terms   []string
+	mask    uint64
 }
 
 type probeKind struct {
@@ -77,31 +79,33 @@ func (k probeKind) target(s *shape) (table string, columns []string) {
 }
 
 // query returns the SQL whose value has the bits of the members for which there is a row.
-func (p *probe) query(s *shape) string {
-	table, columns := p.target(s)
+func (p *probe) query() string {
 	return fmt.Sprintf("(SELECT BIT_OR(%s) FROM %s WHERE @kingbus_todo AND %s LOCK IN SHARE MODE)",
-		strings.Join(p.terms, "|"), table, oneOf(columns, p.values))
+		strings.Join(p.terms, "|"), p.table, oneOf(p.columns, p.values))
 }
 
 // skipped returns the SQL whose value has the bits of the members that must be skipped.
-func (p *probe) skipped(s *shape) string {
+func (p *probe) skipped() string {
 	if p.variable == varParent && !p.vacant {
-		return fmt.Sprintf("%d & ~%s", p.mask, p.query(s))
+		return fmt.Sprintf("%d & ~%s", p.mask, p.query())
 	}
-	return p.query(s)
+	return p.query()
 }
 
 func (g *group) probe(kind probeKind, m *member, r reference) {
 	i := slices.IndexFunc(g.probes, func(p *probe) bool { return p.probeKind == kind })
 	if i < 0 {
-		i, g.probes = len(g.probes), append(g.probes, &probe{probeKind: kind})
+		table, columns := kind.target(g.shape)
+		i, g.probes = len(g.probes), append(g.probes, &probe{probeKind: kind, table: table, columns: columns})
 	}
-	table, columns := kind.target(g.shape)
-	p, found := g.probes[i], pairs(columns, r.literals)
-	if kind.variable != varParent && table == g.shape.Quoted() && m.kind != rows.Delete { // a row is not in its own way
+	p := g.probes[i]
+	found := pairs(p.columns, r.literals)
+	if kind.variable != varParent && m.kind != rows.Delete && p.table == g.shape.Quoted() {
+		// A row is not in its own way.
 		found += " AND NOT (" + pairs(g.shape.columnsSQL("", g.shape.key), m.after.key) + ")"
 	}
-	p.values, p.terms = append(p.values, r.literals), append(p.terms, fmt.Sprintf("IF(%s,%d,0)", found, m.bit))
+	p.values = append(p.values, r.literals)
+	p.terms = append(p.terms, "IF("+found+","+strconv.FormatUint(m.bit, 10)+",0)")
 	p.mask |= m.bit
 }
 
@@ -182,7 +186,7 @@ func (s *script) writeGroup(r *round, g *group) {
 	for _, p := range g.probes {
 		// A new child locks only the index to which it refers. Until now, the script has locked only the primary key.
 		if p.variable == varChild && (!g.shape.primary || !slices.Equal(p.link.columns, g.shape.key)) {
-			verify = append(verify, s.require("@kingbus_do & "+p.query(g.shape)+" = 0",
+			verify = append(verify, s.require("@kingbus_do & "+p.query()+" = 0",
 				"a row of "+g.shape.String()+" has just got a child row. Run the script again"))
 		}
 	}
@@ -210,7 +214,7 @@ func (s *script) probes(g *group) (statements []string) {
 			s.checkAtEnd(l, oneOf(quoteAll("c.", l.Columns), p.values), s.orphanMessage(l))
 			continue
 		}
-		statements = append(statements, skipFor(p.variable, p.skipped(g.shape))...)
+		statements = append(statements, skipFor(p.variable, p.skipped())...)
 	}
 	return statements
 }
@@ -248,10 +252,17 @@ func (s *script) applyAllOrEach(r *round, g *group, stamps bool, verify []string
 	if stamps {
 		all = "@kingbus_same & " + all
 	}
-	s.runFirst(choice{all, s.events.members(g.members, stamps)})
 	var usual, rare []string
 	if g.shape.counted {
-		usual, rare, verify = s.countInserted(g.members, all), verify, nil
+		rare, verify = verify, nil
+	}
+	if s.stretch.single {
+		all = "FALSE"
+	} else {
+		s.runFirst(choice{all, s.events.members(g.members, stamps)})
+		if g.shape.counted {
+			usual = s.countInserted(g.members, all)
+		}
 	}
 	if s.req.SkipChanged && len(g.members) == len(r.members) {
 		rare, r.reported = append(rare, s.skippedRows(r)), true

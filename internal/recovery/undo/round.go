@@ -134,11 +134,13 @@ func (r *round) groupFor(c *change) *group {
 func (s *script) flushRound() {
 	if len(s.stretch.rounds) > 0 {
 		s.holdRound()
-		s.flushStretch()
+		rounds := s.stretch.rounds
+		s.stretch = stretch{}
+		s.writeStretch(rounds)
 	}
 	r := &s.round
 	if len(r.members) > 0 {
-		s.writeRound(r)
+		s.writeStretch([]round{*r})
 	}
 	clear(r.members)
 	clear(r.touched)
@@ -259,7 +261,8 @@ func (s *script) skippedRows(r *round) string {
 	column(func(m *member) string { return m.transaction }, " AS `transaction`, IFNULL(NULLIF(")
 	column(func(m *member) string { return m.why }, ",''),")
 	b = fmt.Appendf(b, "CASE 1 %sWHEN @kingbus_key>>n&1 THEN '%s' WHEN @kingbus_child>>n&1 THEN '%s' "+
-		"WHEN @kingbus_parent>>n&1 THEN '%s' ELSE '%s' END) AS `why` ", named, whyKey, whyHasChild, whyNoParent, whyChanged)
+		"WHEN @kingbus_parent>>n&1 THEN '%s' ELSE '%s' END) AS `why` ",
+		named, whyKey, whyHasChild, whyNoParent, whyChanged)
 	s.scratch = append(b, "FROM (SELECT a.n*8+b.n n FROM "+eight+" a, "+eight+" b) bits "+
 		"WHERE @kingbus_skip&@kingbus_todo AND @kingbus_skip>>n&1 ORDER BY n LIMIT 64"...)
 	return string(s.scratch)

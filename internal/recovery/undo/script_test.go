@@ -186,12 +186,18 @@ func TestGoldenScripts(t *testing.T) {
 	}
 }
 
-// TestNoStretchForTextKeys: only the server knows whether two texts are the same key.
-func TestNoStretchForTextKeys(t *testing.T) {
-	for table, want := range map[string]bool{"numbers": true, "words": false} {
+// TestOneRoundForTextKeys: only the server knows whether two texts are the same key, so a shortcut has only the
+// rows of one round. It replaces the round's own statement for all rows.
+func TestOneRoundForTextKeys(t *testing.T) {
+	shortcut := regexp.MustCompile(`@kingbus_rows = (\d+) OR NOT \(@kingbus_all\)`)
+	for table, want := range map[string]string{"numbers": "64", "words": "63"} {
 		text, err := recorded(t).undo(t, table, Request{SkipChanged: true})
-		if got := strings.Contains(text, "@kingbus_all"); err != nil || got != want {
-			t.Errorf("%s has a stretch: %t, %v", table, got, err)
+		must(t, err)
+		if got := shortcut.FindAllStringSubmatch(text, -1); len(got) != 1 || got[0][1] != want {
+			t.Errorf("%s has the shortcuts %q, want one for %s rows", table, got, want)
+		}
+		if n := strings.Count(text, `BINLOG "`); table == "words" && n != 1+64 {
+			t.Errorf("%s has %d BINLOG statements, want the shortcut and one for each row", table, n)
 		}
 	}
 }

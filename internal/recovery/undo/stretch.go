@@ -9,33 +9,47 @@ import (
 // A stretch is a shortcut for some rounds that only bring back deleted rows of one table. It takes the same locks as
 // their probes. If none of the rounds would skip a row, one statement inserts all rows, and the client passes over
 // the rounds. Otherwise, the shortcut has no effect. No member of a stretch depends on another one.
+//
+// The shortcut is also faster than a single round, because the server need not parse a term for each row and probe.
 type stretch struct {
 	rounds []round
 	bytes  int
 	// writing says that the present packets are those of the rounds.
 	writing bool
+	// single says that there is only one round. It lacks the statement for all its rows, which the shortcut has.
+	single bool
 }
 
-// stretchRounds gives a stretch about as many rows as a step.
-const stretchRounds = 8
+const (
+	// stretchRounds gives a stretch about as many rows as a step.
+	stretchRounds = 8
+	// shortcutRows is the least number of rows that get a shortcut.
+	shortcutRows = 16
+)
 
 // testClient sets @kingbus_passes, which says that the client passes over packets. A stretch relies on that.
 func (s *script) testClient() {
 	s.writeIf([]string{"SET @kingbus_passes = 1"}, "FALSE", func() { s.guard("SET @kingbus_passes = 0") })
 }
 
+// fits reports whether a round can be the next one of a stretch that has some bytes, and returns the new size.
+func (r *round) fits(bytes int) (size int, ok bool) {
+	if len(r.groups) != 1 || len(r.groups[0].members) != len(r.members) || !r.groups[0].shape.counted {
+		return 0, false
+	}
+	size = bytes + r.bytes + len(r.members)*len(r.groups[0].shape.body) + r.groups[0].probeBytes()
+	return size, size <= 2*stepBytes
+}
+
 // holdRound moves the round to the stretch, and reports whether it could. The next round keeps its tokens.
 func (s *script) holdRound() bool {
 	r, held := s.round, &s.stretch
-	if len(r.groups) != 1 || len(r.groups[0].members) != len(r.members) || !r.groups[0].shape.counted {
+	size, ok := r.fits(held.bytes)
+	if !ok {
 		return false
 	}
 	first := &r.members[0].change
-	if first.shape.mayHideDuplicates() {
-		return false
-	}
-	size := held.bytes + r.bytes + len(r.members)*len(first.shape.body) + r.groups[0].probeBytes()
-	if size > 2*stepBytes || len(held.rounds) > 0 && !held.rounds[0].members[0].alike(first) {
+	if first.shape.mayHideDuplicates() || len(held.rounds) > 0 && !held.rounds[0].members[0].alike(first) {
 		return false
 	}
 	held.rounds, held.bytes = append(held.rounds, r), size
@@ -64,16 +78,14 @@ func (g *group) probeBytes() (n int) {
 	return n
 }
 
-// flushStretch writes the rounds of the stretch, behind their shortcut if there are several.
-func (s *script) flushStretch() {
-	rounds := s.stretch.rounds
-	s.stretch = stretch{}
+// writeStretch writes some rounds, behind their shortcut if they can have one.
+func (s *script) writeStretch(rounds []round) {
 	write := func() {
 		for i := range rounds {
 			s.writeRound(&rounds[i])
 		}
 	}
-	if len(rounds) < 2 {
+	if _, ok := rounds[0].fits(0); !ok || len(rounds) == 1 && len(rounds[0].members) < shortcutRows {
 		write()
 		return
 	}
@@ -86,11 +98,11 @@ func (s *script) flushStretch() {
 	slices.Reverse(members) // the original order fills pages faster
 	s.runFirst(choice{"@kingbus_all", s.events.members(members, false)})
 	s.comment(s.branch(verify, "NOT @kingbus_all", func() {
-		s.stretch.writing = true
+		s.stretch = stretch{writing: true, single: len(rounds) == 1}
 		s.guard(s.require("NOT @kingbus_all", "the client has misread the script. Run it with the mysql client"))
 		write()
 		s.guard()
-		s.stretch.writing = false
+		s.stretch = stretch{}
 	}))
 }
 
@@ -105,7 +117,7 @@ func (s *script) skipsNone(rounds []round) string {
 			case varKey:
 				keys[p.unique] = append(keys[p.unique], p.values...)
 			default:
-				list = append(list, p.skipped(of)+" = 0")
+				list = append(list, p.skipped()+" = 0")
 			}
 		}
 		for _, m := range r.groups[0].members {

@@ -25,6 +25,7 @@ func (j *job) newSurvey(ctx context.Context) (survey, error) {
 		s.links, s.held = j.memory.newFilter(j.rows), j.memory.newFilter(j.rows)
 	}
 	seen, d := make(filter, len(s.repeated)), j.newDecoder()
+	d.rowKeyOnly = true
 	repeats := false
 	visit := func(c *change) {
 		keys := c.keyValues()
