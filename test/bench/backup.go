@@ -100,7 +100,17 @@ func (b *bench) checkBackupSpace(size int) error {
 }
 
 // backUp starts a node for the filled source, makes a backup, and runs a measurement.
-func (u *backedUp) backUp(ctx context.Context, measure func(*backedUp) error) (err error) {
+func (u *backedUp) backUp(ctx context.Context, measure func(*backedUp) error) error {
+	return u.withNode(ctx, func() error {
+		if err := u.create(ctx); err != nil {
+			return err
+		}
+		return measure(u)
+	})
+}
+
+// withNode starts a node for the filled source, and calls f when a backup can begin.
+func (u *backedUp) withNode(ctx context.Context, f func() error) (err error) {
 	if u.node, err = u.newKingbus(); err != nil {
 		return err
 	}
@@ -110,10 +120,16 @@ func (u *backedUp) backUp(ctx context.Context, measure func(*backedUp) error) (e
 	if err := u.node.start(u.source.Addr()); err != nil {
 		return err
 	}
-	if err := u.create(ctx); err != nil {
+	if err := os.Chmod(u.folder.Path, 0o711); err != nil { // the scratch servers of root run as another user
 		return err
 	}
-	return measure(u)
+	if u.mysqld, err = u.source.Server.Install(u.folder.Path); err != nil {
+		return err
+	}
+	if _, err := u.archived(ctx); err != nil {
+		return err
+	}
+	return f()
 }
 
 // fill creates the account, and a number of tables without a binlog. first creates shop.t0.
@@ -157,16 +173,7 @@ func (u *backedUp) archived(ctx context.Context) ([]mysqltest.BinlogFile, error)
 	return files, err
 }
 
-func (u *backedUp) create(ctx context.Context) (err error) {
-	if err := os.Chmod(u.folder.Path, 0o711); err != nil { // the scratch servers of root run as another user
-		return err
-	}
-	if u.mysqld, err = u.source.Server.Install(u.folder.Path); err != nil {
-		return err
-	}
-	if _, err := u.archived(ctx); err != nil {
-		return err
-	}
+func (u *backedUp) create(ctx context.Context) error {
 	took, err := u.run(ctx, "create", "backup", "create", "--from", u.source.Addr(), "--user", account,
 		"--password-file", u.passwordFile, "--work-dir", u.folder.Path)
 	u.figures.add("create", millis, milliseconds(took))

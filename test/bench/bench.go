@@ -66,6 +66,7 @@ func Phases() []Phase {
 		{"without-node", "search and undo with --server, and all rows as JSON", nil, (*bench).withoutNode},
 		{"undo", "undo a DELETE of a million rows", nil, (*bench).undo},
 		{"backup", "store and fetch a backup, beside tar, zstd and age", nil, (*bench).backup},
+		{"backup-create", "back up a MariaDB, beside mariadb-backup and zstd", nil, (*bench).backupCreate},
 		{"restore", "a whole restore, beside a dump and mysqlbinlog", nil, (*bench).restore},
 		{"restore-table", "the replay of one table, beside the full replay", nil, (*bench).restoreTable},
 		{"in-place", "a restore from a snapshot, at two sizes and beside a backup (root)", nil, (*bench).inPlace},

@@ -102,16 +102,21 @@ func (s *Server) Install(dir string, args ...string) (string, error) {
 	return filepath.Join(dir, "mysqld"), write("mysqld", s.mysqld, s.args, args)
 }
 
-// Readable lets all users read the files that the server has now. kingbus does not run mariadb-backup as root.
+// Readable is MakeReadable for a test.
 func Readable(t testing.TB, inst *Instance) {
 	t.Helper()
-	err := filepath.WalkDir(inst.DataDir, func(path string, _ fs.DirEntry, err error) error {
+	if err := inst.MakeReadable(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// MakeReadable lets all users read the files that the server has now. kingbus does not run mariadb-backup as root.
+func (i *Instance) MakeReadable() error {
+	err := filepath.WalkDir(i.DataDir, func(path string, _ fs.DirEntry, err error) error {
 		if err = errors.Join(err, os.Chmod(path, 0o755)); errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		return err
 	})
-	if err = errors.Join(err, os.Chmod(inst.Dir, 0o755)); err != nil {
-		t.Fatal(err)
-	}
+	return errors.Join(err, os.Chmod(i.Dir, 0o755))
 }
