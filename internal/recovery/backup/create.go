@@ -147,8 +147,6 @@ func (c *creation) begin(version, data string) (err error) {
 // read runs the scratch server on the copy, and completes the manifest.
 func (c *creation) read(ctx context.Context) (err error) {
 	c.Progress("starting the copy", "", 0, 0)
-	endSync := scratch.SyncAhead(c.copy.Server.DataDir) // the disk works while the server reads from the page cache
-	defer func() { err = errors.Join(err, endSync()) }()
 	s, err := scratch.Start(ctx, c.copy.Server)
 	if err != nil {
 		return err
@@ -167,6 +165,9 @@ func (c *creation) read(ctx context.Context) (err error) {
 	if err := s.On(ctx, func(conn mysqlctl.Conn) error { return c.describe(ctx, s, conn) }); err != nil {
 		return err
 	}
+	// The disk works while the server reads from the page cache. The earlier steps sync, and would wait for it.
+	endSync := scratch.SyncAhead(c.copy.Server.DataDir)
+	defer func() { err = errors.Join(err, endSync()) }()
 	if c.details.Checksums, err = integrity.Checksums(ctx, s, nil, c.Progress); err != nil {
 		return err
 	}
