@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/mysql/wire"
 )
 
-// A server drops the grants on a routine together with it, while those on a table or a view stay.
+// DROP PROCEDURE and DROP FUNCTION remove the grants on a routine. DROP DATABASE may keep them, like those on tables.
 
 // grantKind is Program.Kind for the privileges of one account on a routine.
 const grantKind = "grant"
