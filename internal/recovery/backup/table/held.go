@@ -1,7 +1,6 @@
 package table
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -36,7 +35,7 @@ type heldProgram struct {
 	Kind, Create string
 	Name         lexer.TableName
 	Shown        map[string]string
-	Title        string // Program.Name, or "" in a file of 0.9.0
+	Title        string // Program.Name
 }
 
 // hold sets p.Held.
@@ -104,7 +103,7 @@ func (h *Held) Finish(ctx context.Context, source mysqlctl.Conn, progress Progre
 	}
 	for _, held := range h.Programs {
 		p.Programs = append(p.Programs, Program{
-			Kind: held.Kind, Name: cmp.Or(held.Title, held.Name.String()), name: held.Name, shown: held.Shown,
+			Kind: held.Kind, Name: held.Title, name: held.Name, shown: held.Shown,
 			create: held.Create,
 		})
 	}
