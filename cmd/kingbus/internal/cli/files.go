@@ -2,11 +2,15 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/klauspost/readahead"
+	"golang.org/x/sync/errgroup"
 
 	"kingbus/internal/raftlog/vfs"
 )
@@ -25,11 +29,7 @@ func WriteNew(name string, write func(io.Writer) error) (size int64, err error) 
 		_ = f.Close()
 		_ = os.Remove(f.Name()) // the file does not exist any more if it was renamed
 	}()
-	b := bufio.NewWriterSize(f, 1<<20)
-	if err := write(b); err != nil {
-		return 0, err
-	}
-	if err := errors.Join(b.Flush(), f.Sync()); err != nil {
+	if err := writeBehind(f, write); err != nil {
 		return 0, err
 	}
 	info, err := f.Stat()
@@ -45,4 +45,32 @@ func WriteNew(name string, write func(io.Writer) error) (size int64, err error) 
 		}
 	}
 	return info.Size(), (vfs.OS{}).SyncDir(filepath.Dir(name))
+}
+
+// writeBehind writes and syncs a file while write produces its next bytes, so that neither waits for the other.
+func writeBehind(f *os.File, write func(io.Writer) error) error {
+	const buffers, bufferSize, syncEvery = 16, 1 << 20, 16 << 20
+	r, w := io.Pipe()
+	ahead, err := readahead.NewReaderSize(r, buffers, bufferSize)
+	if err != nil {
+		return err
+	}
+	var disk errgroup.Group
+	disk.Go(func() (err error) {
+		defer func() { _, _ = r.CloseWithError(err), ahead.Close() }() // they never fail
+		for more := true; more && err == nil; {
+			_, err = io.CopyN(f, ahead, syncEvery)
+			if more = err == nil; more || errors.Is(err, io.EOF) {
+				err = f.Sync()
+			}
+		}
+		return err
+	})
+	b := bufio.NewWriterSize(w, bufferSize)
+	if err = write(b); err == nil {
+		err = b.Flush()
+	}
+	_ = w.CloseWithError(err) // it never fails
+	failed := disk.Wait()
+	return cmp.Or(err, failed)
 }
