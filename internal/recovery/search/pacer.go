@@ -2,18 +2,19 @@ package search
 
 import (
 	"context"
+	"math"
 	"runtime"
 	"time"
 )
 
 const (
-	// restPerCommit is how much rest a commit earns. It is a little more than the latency of a commit with fast
-	// disks, so a client that commits without a pause gets a rest after each turn.
-	restPerCommit = 1400 * time.Microsecond
-	// maxOwed limits the rests after the last commit.
-	maxOwed = 10 * time.Millisecond
-	// maxAdvance limits how much of a rest that was longer than owed counts for later commits.
-	maxAdvance = 2 * time.Millisecond
+	// restPerCommit is how much time a search leaves to a commit. It is a little more than the latency of a commit
+	// with fast disks, so a client that commits without a pause gets a rest after each turn.
+	restPerCommit = 1300 * time.Microsecond
+	// loadMemory is about how long a commit counts for the load.
+	loadMemory = 10 * time.Millisecond
+	// restUnit divides each rest, because an idle Go program sleeps for whole milliseconds.
+	restUnit = time.Millisecond
 	// maxRest limits one rest. A longer turn has waited for the disk, the archive or the client.
 	maxRest = 20 * time.Millisecond
 )
@@ -27,25 +28,27 @@ type pacer struct {
 	changes func() <-chan struct{}
 	commits func() uint64
 	changed <-chan struct{} // closed when the binlog grows
-	turn    time.Duration   // how long the search works before it rests
-	factor  time.Duration   // of the time of a turn to that of its rest
+	turn    time.Duration   // how long the search works at least before it rests
+	factor  float64         // how many times as long as it has worked it rests at most
 
 	began   time.Time     // the present turn
-	counted uint64        // the commits that have earned their rest
-	owed    time.Duration // the rest that commits have earned
+	worked  time.Duration // without a rest for it
+	load    float64       // the share of the time that commits claim. It can exceed 1
+	counted uint64        // the commits in load
+	updated time.Time     // load
 }
 
-// newPacer returns a pacer whose rests take 1 or 2 ms, because shorter ones can take as long. The fewer
-// CPUs the node has, the shorter are the turns.
+// newPacer returns a pacer that expects a busy source at first. The fewer CPUs the node has, the shorter are the turns.
+// commits may be nil.
 func newPacer(changes func() <-chan struct{}, commits func() uint64) pacer {
+	p := pacer{changes: changes, changed: changes(), turn: time.Millisecond, began: time.Now(), updated: time.Now()}
 	if commits == nil {
-		commits = func() uint64 { return 0 }
+		return p
 	}
-	p := pacer{changes: changes, changed: changes(), commits: commits, counted: commits()}
-	p.turn, p.began = time.Millisecond, time.Now()
+	p.commits, p.counted, p.load = commits, commits(), 1
 	switch cpus := runtime.GOMAXPROCS(0); { // with 8 CPUs or more, one is free for a search
 	case cpus <= 2:
-		p.turn, p.factor = 100*time.Microsecond, 19
+		p.turn, p.factor = 100*time.Microsecond, 24
 	case cpus <= 4:
 		p.turn, p.factor = 500*time.Microsecond, 2
 	case cpus < 8:
@@ -57,24 +60,30 @@ func newPacer(changes func() <-chan struct{}, commits func() uint64) pacer {
 // due reports whether it is time to call rest.
 func (p *pacer) due() bool { return time.Since(p.began) >= p.turn }
 
-// earn adds the rest for the new commits. A change without a commit counts as one.
-func (p *pacer) earn() {
-	before := p.counted
-	p.changed, p.counted = p.changes(), p.commits()
-	p.owed = min(p.owed+time.Duration(max(p.counted-before, 1))*restPerCommit, maxOwed)
-}
-
-// rest ends a turn.
-func (p *pacer) rest(ctx context.Context) error {
-	now := time.Now()
+// update adds the new commits to the load. A change without a commit counts as one.
+func (p *pacer) update(now time.Time) {
+	p.load *= math.Exp(-float64(now.Sub(p.updated)) / float64(loadMemory))
+	p.updated = now
 	select {
 	case <-p.changed:
-		p.earn()
+		before := p.counted
+		p.changed, p.counted = p.changes(), p.commits()
+		p.load += float64(max(p.counted-before, 1)) * float64(restPerCommit) / float64(loadMemory)
 	default:
 	}
-	if p.owed > 0 && p.factor > 0 {
-		time.Sleep(min(p.factor*now.Sub(p.began), maxRest))
-		p.owed = max(-maxAdvance, p.owed-time.Since(now))
+}
+
+// rest ends a turn. At a moderate load, it rests as often as it can, because a long time of work would delay a commit.
+func (p *pacer) rest(ctx context.Context) error {
+	var owed time.Duration
+	if now := time.Now(); p.factor > 0 {
+		p.update(now)
+		p.worked = min(p.worked+now.Sub(p.began), loadMemory)
+		owed = time.Duration(float64(p.worked) * min(p.load/max(1-p.load, 0), p.factor))
+	}
+	if rest := owed.Truncate(restUnit); rest > 0 {
+		time.Sleep(min(rest, maxRest))
+		p.worked = p.worked * (owed - rest) / owed
 	} else {
 		runtime.Gosched()
 	}

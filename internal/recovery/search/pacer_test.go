@@ -9,7 +9,7 @@ import (
 // TestRestFollowsCommits has the share of the time in which a search on two CPUs works, in virtual time.
 func TestRestFollowsCommits(t *testing.T) {
 	for _, c := range []struct{ perSecond, group, least, most time.Duration }{
-		{1, 1, 99, 100}, {130, 1, 75, 85}, {500, 1, 25, 35}, {800, 1, 4, 6}, {5000, 1, 4, 6}, {200, 16, 4, 6},
+		{1, 1, 97, 100}, {130, 1, 70, 85}, {500, 1, 25, 40}, {900, 1, 3, 5}, {5000, 1, 3, 5}, {200, 16, 3, 5},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began, gap := time.Now(), time.Second/c.perSecond
@@ -18,7 +18,7 @@ func TestRestFollowsCommits(t *testing.T) {
 				time.AfterFunc(gap-time.Since(began)%gap, func() { close(next) })
 				return next
 			}, func() uint64 { return uint64(time.Since(began) / gap * c.group) })
-			p.turn, p.factor = 100*time.Microsecond, 19
+			p.turn, p.factor = 100*time.Microsecond, 24
 			var worked time.Duration
 			for ; time.Since(began) < time.Second; worked += p.turn {
 				time.Sleep(p.turn)
