@@ -70,35 +70,6 @@ func (r *run) cascadeFromParents(seen []lexer.TableName) []Note {
 	return hidden
 }
 
-// dropped returns a note if a table that the filter selects has lost what may be a foreign key, after a delete in the
-// range. The source no longer shows whether that key has passed the delete on.
-func (r *run) dropped(seen []lexer.TableName) []Note {
-	drop := r.hints.drop
-	for _, n := range r.unlisted(seen, scan.Delete) {
-		if drop.name != "" && drop.at.After(r.hints.seen[n].deleted.oldest) {
-			return []Note{{NoteCascade, fmt.Sprintf("rows of %s were deleted before %s dropped a constraint of %s. If "+
-				"that was a foreign key with a cascade, the binlog lacks the rows that it has changed", n, drop.name,
-				drop.table), true}}
-		}
-	}
-	return nil
-}
-
-// record remembers the effect of a statement, if it is DDL.
-func (r *run) record(tx *scan.Transaction, e scan.Effect) {
-	r.defs.record(tx, e)
-	drop := &r.hints.drop
-	if !e.DropsConstraint || drop.name != "" && !tx.Position.After(drop.at) {
-		return
-	}
-	for _, n := range e.Tables {
-		if r.tables.Match(n.Schema, n.Table) {
-			drop.alteration, drop.table = alteration{tx.Position, nameOf(tx)}, n.String()
-			return
-		}
-	}
-}
-
 // unlisted returns the tables with deletes or updates in the range whose cascades the result could lack. It lacks
 // nothing if it lists those transactions anyway, and does not depend on their rows.
 func (r *run) unlisted(seen []lexer.TableName, kind scan.Kind) []lexer.TableName {

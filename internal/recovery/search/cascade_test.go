@@ -111,38 +111,3 @@ func TestCascadesWithoutSource(t *testing.T) {
 		}
 	}
 }
-
-// TestDroppedKey: the source has no foreign key now.
-func TestDroppedKey(t *testing.T) {
-	const drop = "ALTER TABLE d.freed DROP FOREIGN KEY fk"
-	for _, c := range []struct {
-		history, table string
-		want           bool
-	}{
-		{"delete;" + drop, "d.freed", true},
-		{"delete;" + drop + ";delete", "d.fr*", true},
-		{"delete;" + drop, "d.other", false},
-		{"delete;" + drop, "", false}, // it lists the delete
-		{drop + ";delete", "d.freed", false},
-		{"delete;ALTER TABLE d.freed DROP INDEX i", "d.freed", false},
-	} {
-		w := binlogtest.Writer{UUID: gtid.UUID{1}, Time: 1}
-		data := w.Begin([]byte(binlog.Magic))
-		for step := range strings.SplitSeq(c.history, ";") {
-			if step == "delete" {
-				data = w.Change(data, "parent", binlog.TypeDeleteRows, []byte("a"))
-			} else {
-				data = w.Execute(data, step)
-			}
-		}
-		for _, frame := range []int{0, 1} {
-			s := &Searcher{Define: defineBlobs}
-			s.Binlog = &scantest.Binlog{Files: [][]byte{data, w.Begin([]byte(binlog.Magic))}, Frame: frame}
-			s.ForeignKeys = func(context.Context) ([]schema.ForeignKey, error) { return nil, nil }
-			got := find(t, s, Request{Filter: Filter{Tables: strings.Fields(c.table)}}, true)
-			if got.Incomplete != c.want || got.has(NoteCascade) != c.want {
-				t.Errorf("%+v, frames of %d: got %+v", c, frame, got.notes)
-			}
-		}
-	}
-}

@@ -138,7 +138,7 @@ func (c *collector) matchesText(s *scan.Statement) bool {
 // executed handles a statement that is in the binlog instead of rows.
 func (c *collector) executed(e *scan.Event) {
 	effect := e.Statement.Effect()
-	c.record(c.tx, effect)
+	c.defs.record(c.tx, effect)
 	if effect.Kind == scan.DDL {
 		c.views = nil
 	}

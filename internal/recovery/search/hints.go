@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"kingbus/internal/base/input"
-	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
@@ -32,11 +31,6 @@ type hints struct {
 	fits   bool
 	asked  map[lexer.TableName]definition
 	down   error // why the source is not asked, or nil
-	// drop is the newest DDL that may have dropped a foreign key of a table which the filter selects.
-	drop struct {
-		alteration
-		table string
-	}
 }
 
 // activity has the newest changes of a table whose cascades the binlog would lack.
@@ -45,19 +39,11 @@ type activity struct{ deleted, updated newest }
 // newest is the newest change of one kind.
 type newest struct {
 	scan.Transaction
-	unread scan.Range      // a skipped frame with a newer change, or zero
-	oldest binlog.Position // of the oldest such change, or of its frame
-}
-
-func (n *newest) reach(at binlog.Position) {
-	if n.oldest.File == "" || n.oldest.After(at) {
-		n.oldest = at
-	}
+	unread scan.Range // a skipped frame with a newer change, or zero
 }
 
 // skipped notes that a frame has such a change. It gets the newest frame first.
 func (n *newest) skipped(frame scan.Range) {
-	n.reach(frame.From)
 	if n.Position.File == "" && n.unread.From.File == "" {
 		n.unread = frame
 	}
@@ -84,11 +70,8 @@ func (a *activity) add(tx *scan.Transaction, e *scan.Event) {
 	if e.Change == rows.Update {
 		last = &a.updated
 	}
-	if e.Change == rows.Insert || e.Undone || !rows.HidesCascades(e.Data, e.Table.MariaDB) {
-		return
-	}
-	last.reach(tx.Position)
-	if last.Position.File == "" || tx.Position.After(last.Position) {
+	if e.Change != rows.Insert && !e.Undone && rows.HidesCascades(e.Data, e.Table.MariaDB) &&
+		(last.Position.File == "" || tx.Position.After(last.Position)) {
 		last.Transaction = *tx
 	}
 }
@@ -123,11 +106,8 @@ func (r *run) explanations() (list []Note) {
 			list = append(list, r.cascades(names)...)
 		}
 	}
-	warned := func(n Note) bool { return n.Code == NoteCascade && n.Incomplete }
-	for _, further := range []func([]lexer.TableName) []Note{r.cascadeFromParents, r.dropped} {
-		if mayCascade && !slices.ContainsFunc(list, warned) {
-			list = append(list, further(seen)...)
-		}
+	if mayCascade && !slices.ContainsFunc(list, func(n Note) bool { return n.Code == NoteCascade && n.Incomplete }) {
+		list = append(list, r.cascadeFromParents(seen)...)
 	}
 	return list
 }

@@ -119,7 +119,7 @@ func (r *run) readLater() error {
 		if err == nil {
 			err = eachEvent(reader, func(e *scan.Event) error {
 				if e.Statement != nil && !e.Statement.Comment {
-					r.record(tx, e.Statement.Effect())
+					r.defs.record(tx, e.Statement.Effect())
 				}
 				return nil
 			})

@@ -3,7 +3,7 @@
 //
 // It reads only the files that a caller needs. Before it returns a byte of a file, it reads the file once to verify
 // it, and to find its last boundary. So a reader never sees half a transaction. That pass also notes where the times
-// and GTIDs are, and fills the Spool, so that a server sends each byte once.
+// and GTIDs are, and fills the Spool, so that readers need not ask a server again.
 package series
 
 import (
