@@ -123,9 +123,7 @@ func (p *Plan) review(old, now session, progress Progress) {
 			r.existed[row["n"]] = true
 		}
 		for _, program := range programs {
-			if program.Kind != grantKind {
-				r.used(program)
-			}
+			r.used(program)
 		}
 		r.users()
 		r.keys(progress)
@@ -205,7 +203,7 @@ func (r review) users() {
 			case !r.now.has(o):
 				program := readProgram(r.old.session, o.kind, o.TableName)
 				r.doubt("dependency", "the %s has used %s. %s", program, names[i], unseen)
-				r.byHand = append(append(r.byHand, program), r.grantsOn(r.old.session, r.now.session, program)...)
+				r.byHand = append(r.byHand, program)
 			case o.kind == "VIEW" && !r.created[o.TableName]:
 				r.noteView(o.TableName)
 			}

@@ -35,7 +35,6 @@ type heldProgram struct {
 	Kind, Create string
 	Name         lexer.TableName
 	Shown        map[string]string
-	Title        string // Program.Name
 }
 
 // hold sets p.Held.
@@ -51,8 +50,7 @@ func (p *Plan) hold(tables []*Table, now *session) error {
 		h.Tables = append(h.Tables, held)
 	}
 	for _, program := range p.Programs {
-		h.Programs = append(h.Programs,
-			heldProgram{program.Kind, program.create, program.name, program.shown, program.Name})
+		h.Programs = append(h.Programs, heldProgram{program.Kind, program.create, program.name, program.shown})
 	}
 	if now.err == nil {
 		p.Held = h
@@ -103,8 +101,7 @@ func (h *Held) Finish(ctx context.Context, source mysqlctl.Conn, progress Progre
 	}
 	for _, held := range h.Programs {
 		p.Programs = append(p.Programs, Program{
-			Kind: held.Kind, Name: held.Title, name: held.Name, shown: held.Shown,
-			create: held.Create,
+			Kind: held.Kind, Name: held.Name.String(), name: held.Name, shown: held.Shown, create: held.Create,
 		})
 	}
 	if now.err != nil {

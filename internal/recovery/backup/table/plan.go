@@ -24,7 +24,7 @@ type Plan struct {
 	// NewDatabase is set if the source lacks the database.
 	NewDatabase string   `json:"new_database,omitempty"`
 	Tables      []*Table `json:"tables"`
-	// Programs has views, stored routines with their grants, and scheduled events.
+	// Programs has views, stored routines and scheduled events.
 	Programs []Program `json:"programs,omitempty"`
 	// Existing has what the source has already. It stays as it is.
 	Existing []string `json:"existing,omitempty"`

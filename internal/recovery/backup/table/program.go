@@ -13,7 +13,7 @@ import (
 	"kingbus/internal/mysql/wire"
 )
 
-// Program is a trigger, a view, a stored routine, a grant on a routine, or a scheduled event.
+// Program is a trigger, a view, a stored routine or a scheduled event.
 type Program struct {
 	Kind string `json:"kind"`
 	Name string `json:"name"`
@@ -125,8 +125,8 @@ func programsOf(s *session, database string) (all [][2]string) {
 	return all
 }
 
-// addPrograms adds the routines and events that the source lacks, and the grants on them. An event is disabled, because
-// it may delete the rows that were just restored.
+// addPrograms adds the routines and events that the source lacks. An event is disabled, because it may delete the
+// rows that were just restored.
 func (p *Plan) addPrograms(old, now *session) {
 	database := p.request.From.Schema
 	has := programsOf(now, database)
@@ -153,7 +153,8 @@ func (p *Plan) addPrograms(old, now *session) {
 			p.warn("the %s is disabled: ALTER%s %s ENABLE starts it", program,
 				strings.TrimPrefix(program.create[:end], "CREATE"), n.Quoted())
 		}
-		p.Programs = append(append(p.Programs, program), p.grantsOn(old, now, program)...)
+		p.Programs = append(p.Programs, program)
+		p.noteGrants(old, now, program)
 	}
 }
 
@@ -165,13 +166,9 @@ func (p *Plan) createPrograms(s *session) (created []Program) {
 		var reasons []error
 		for _, program := range left {
 			p.create(s, program)
-			switch {
-			case program.Kind == grantKind && lacksAccount(s.err): // DROP USER would have removed the grant, too
-				s.err = nil
-				p.warn("the %s is left out, because the source has no such account any more", program)
-			case wire.Alive(s.err):
+			if wire.Alive(s.err) {
 				failed, reasons, s.err = append(failed, program), append(reasons, errors.Unwrap(s.err)), nil
-			default:
+			} else {
 				created = append(created, program)
 			}
 		}
