@@ -90,8 +90,8 @@ func (b *bench) fillFile(ctx context.Context, inst *mysqltest.Instance, name str
 	if b.cfg.Quick {
 		n /= 10
 	}
-	script := "FLUSH BINARY LOGS; " + strings.Repeat("INSERT INTO shop.nowhere SELECT * FROM shop.orders WHERE id <= 100;", n)
-	if err := inst.Exec(ctx, script); err != nil {
+	const insert = "INSERT INTO shop.nowhere SELECT * FROM shop.orders WHERE id <= 100;"
+	if err := inst.Exec(ctx, "FLUSH BINARY LOGS; "+strings.Repeat(insert, n)); err != nil {
 		return "", err
 	}
 	files, err := inst.BinlogFiles(ctx)

@@ -142,8 +142,9 @@ func TestSuspectTables(t *testing.T) {
 		number + "; DROP DATABASE d":                                 "",
 		"ALTER TABLE t MODIFY id BIGINT AUTO_INCREMENT":              "",
 
-		"ALTER TABLE keyless" + modify:                                                                      "d.keyless",
-		"ALTER TABLE u" + modify + "; RENAME TABLE u TO keyless":                                            "d.keyless",
+		"ALTER TABLE keyless" + modify:                           "d.keyless",
+		"ALTER TABLE u" + modify + "; RENAME TABLE u TO keyless": "d.keyless",
+
 		"ALTER TABLE u" + modify + "; RENAME TABLE u TO t":                                                  "",
 		"ALTER TABLE t" + modify + "; ALTER TABLE t ADD PRIMARY KEY (id)":                                   "d.t",
 		"ALTER TABLE t" + modify + ", ADD PRIMARY KEY (v)":                                                  "d.t",

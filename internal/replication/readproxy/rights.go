@@ -24,8 +24,8 @@ func (r *Session) mayRun(read readonly.Statement) error {
 	}
 	beyond := read.Kind == readonly.Data || read.Kind == readonly.Lock || read.Histograms
 	if cutOff := r.backend.cfg.CutOff; beyond && cutOff != nil && cutOff() {
-		return wire.Errorf(wire.ErServerShutdown, "kingbus: this node has no leader, and may lack the latest accounts, "+
-			"so it forwards no reads of rows and no locks; use another node, or the MySQL server itself")
+		return wire.Errorf(wire.ErServerShutdown, "kingbus: this node has no leader, and may lack the latest "+
+			"accounts, so it forwards no reads of rows and no locks; use another node, or the MySQL server itself")
 	}
 	return nil
 }

@@ -189,7 +189,8 @@ func TestSpoolOfGrowingFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		sent := from.sent
-		if checkBytes(t, s, from, start(name), func() {}); from.sent != sent {
+		checkBytes(t, s, from, start(name), func() {})
+		if from.sent != sent {
 			t.Errorf("with %d bytes, a reader has fetched %d again", size, from.sent-sent)
 		}
 	}

@@ -58,7 +58,7 @@ func (s *Series) readHead(f *file) error {
 	if f.format != nil {
 		return nil
 	}
-	err := s.walk(f, binlog.MagicSize, io.Discard, func(e binlog.Effect, event []byte, _ uint64) (more bool, err error) {
+	visit := func(e binlog.Effect, event []byte, _ uint64) (more bool, err error) {
 		switch h := e.Header; {
 		case f.format == nil:
 			if f.description, err = binlog.ParseFormatDescription(event); err == nil {
@@ -71,7 +71,8 @@ func (s *Series) readHead(f *file) error {
 			f.previous, err = binlog.ParsePreviousGTIDs(event, f.description.Checksum)
 		}
 		return false, err
-	})
+	}
+	err := s.walk(f, binlog.MagicSize, io.Discard, visit)
 	if err == nil && f.format == nil {
 		err = fmt.Errorf("%s is cut off inside its first event: copy it again, or leave it out", f.name)
 	}
@@ -105,7 +106,7 @@ func (s *Series) readGain(f *file) error {
 	if from > math.MaxUint32 {
 		from = uint64(f.pointAt(from))
 	}
-	var copied io.Writer = io.Discard
+	copied := io.Discard
 	spool, kept := s.cfg.Spool, extent{from: from}
 	if spool != nil {
 		copied, kept.offset = spool, spool.written

@@ -239,10 +239,11 @@ func valueAt(image []search.Value, i int) string {
 // clipped returns at most width characters of a text, and marks the end if something is missing.
 func clipped(text string, width int, cut bool) string {
 	for at := range text {
-		if width--; width < 0 {
+		if width == 0 {
 			text, cut = text[:at], true
 			break
 		}
+		width--
 	}
 	if cut {
 		text += "…"
