@@ -222,10 +222,15 @@ func (s *session) readFirst(ctx context.Context, f *facts, g gtid.GTID) (sample,
 }
 
 // replicatedSince reports whether the stream has a later transaction than the source's first one in the domain of g.
-// The source has all of the stream, so it was still a replica when its binlog began.
+// The source has all of the stream, so it was still a replica when its binlog began. A first transaction that cannot
+// be read is no evidence of a reset, because it may have expired long ago.
 func (s *session) replicatedSince(ctx context.Context, f *facts, g gtid.GTID) bool {
 	first, err := s.readFirst(ctx, f, g)
-	if err != nil || s.cfg.Stored == nil {
+	if err != nil {
+		s.p.log.Warn("cannot check whether the new source was reset", "error", err)
+		return true
+	}
+	if s.cfg.Stored == nil {
 		return false
 	}
 	place, err := s.cfg.Stored.Find(ctx, stream.Target{Time: stream.At(time.Unix(int64(first.began)+1, 0))})
