@@ -32,13 +32,13 @@ type Spool struct {
 	failed  bool // a write has failed, so the spool has nothing
 }
 
-// NewSpool creates a spool in a directory.
-func NewSpool(dir string) (*Spool, error) {
+// NewSpool creates a spool in a directory. The reserve does not count as free space.
+func NewSpool(dir string, reserve uint64) (*Spool, error) {
 	space, err := (vfs.OS{}).Space(dir)
 	if err != nil {
 		return nil, err
 	}
-	size := int64(min(space.Free/spoolShare, maxSpool))
+	size := int64(min((space.Free-min(space.Free, reserve))/spoolShare, maxSpool))
 	if size < minSpool {
 		return nil, fmt.Errorf("%s has too little free space for a copy of the binlog", dir)
 	}

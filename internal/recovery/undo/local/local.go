@@ -152,7 +152,7 @@ func (b *opened) openSeries(ctx context.Context) (err error) {
 	}}
 	if len(b.Paths) > 0 {
 		cfg.Origin = &series.Disk{Paths: b.Paths}
-	} else if spool, err := series.NewSpool(cmp.Or(os.Getenv("TMPDIR"), spoolDir)); err == nil {
+	} else if spool, err := series.NewSpool(cmp.Or(os.Getenv("TMPDIR"), spoolDir), diskReserve); err == nil {
 		// Without a spool, the server sends some bytes again, which only takes longer.
 		cfg.Spool, cfg.First = spool, b.First
 		context.AfterFunc(ctx, func() { _ = spool.Close() }) // its content is not needed any more
