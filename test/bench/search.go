@@ -95,7 +95,8 @@ func (b *bench) grepSet(ctx context.Context, src *origin) error {
 		paths = append(paths, filepath.Join(src.dir, name))
 	}
 	f, err := grep(ctx, src.inst, paths, "### UPDATE `bench`.`orders`")
-	if f.bytes = src.bytes; err == nil {
+	if err == nil {
+		f.bytes = src.bytes
 		b.recordFlow("mysqlbinlog", f)
 	}
 	return err
@@ -184,7 +185,8 @@ func (b *bench) searchBesideCommits(ctx context.Context, a *arrangement) error {
 			writer.Go(func() error {
 				for {
 					took, err := w.atRate(ctx, insertRow(smallRow), perSecond)
-					if commits = append(commits, took...); err != nil || ended.Load() {
+					commits = append(commits, took...)
+					if err != nil || ended.Load() {
 						return err
 					}
 				}

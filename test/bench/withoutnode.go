@@ -111,7 +111,8 @@ func (b *bench) timeOutput(name, want string, commands ...*exec.Cmd) error {
 	var sum time.Duration
 	var out tail
 	for i, cmd := range commands {
-		if cmd.Stdout = io.Discard; i == 0 {
+		cmd.Stdout = io.Discard
+		if i == 0 {
 			cmd.Stdout = &out
 		}
 		took, err := timed(cmd)

@@ -76,7 +76,8 @@ func (p *pacer) update(now time.Time) {
 // rest ends a turn. At a moderate load, it rests as often as it can, because a long time of work would delay a commit.
 func (p *pacer) rest(ctx context.Context) error {
 	var owed time.Duration
-	if now := time.Now(); p.factor > 0 {
+	if p.factor > 0 {
+		now := time.Now()
 		p.update(now)
 		p.worked = min(p.worked+now.Sub(p.began), loadMemory)
 		owed = time.Duration(float64(p.worked) * min(p.load/max(1-p.load, 0), p.factor))
