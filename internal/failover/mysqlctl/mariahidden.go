@@ -1,7 +1,6 @@
 package mysqlctl
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -35,20 +34,6 @@ func (c Conn) Hidden(ctx context.Context, from binlog.Position, stored gtid.Set)
 		from = binlog.Position{File: next, Pos: binlog.MagicSize}
 	}
 	return gtid.GTID{}, nil
-}
-
-// After returns the beginning of the oldest file from which on each file of a MariaDB lists some transactions as
-// earlier ones. It is zero if the newest file does not. A file without a readable list ends the search, because a
-// crash can tear it.
-func (c Conn) After(ctx context.Context, earlier gtid.Set) (from binlog.Position, _ error) {
-	files, err := instance.Column(ctx, c, "SHOW BINARY LOGS")
-	for _, file := range slices.Backward(files) {
-		if before, unread := c.loggedBefore(ctx, file); unread != nil || !before.ContainsSet(earlier) {
-			break
-		}
-		from = binlog.Position{File: file, Pos: binlog.MagicSize}
-	}
-	return from, cmp.Or(err, ctx.Err())
 }
 
 // HasPurged reports whether the binlog of the server begins after a file.

@@ -81,13 +81,6 @@ func TestHidden(t *testing.T) {
 		}
 		check("after the restart", stored, want)
 		check("if kingbus has all", all, gtid.GTID{})
-		if strings.HasPrefix(c.sql, rotate) { // as the real crash leaves it
-			on(t, s, func(conn Conn) (err error) {
-				from, err = conn.After(t.Context(), stored)
-				return err
-			})
-			check("without a position", stored, want)
-		}
 		must(t, inst, insert)
 		check("after a later commit", stored, want)
 	}

@@ -9,7 +9,6 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 )
 
@@ -26,17 +25,10 @@ func findHidden(
 	if proof.GTID != "" {
 		from = binlog.Position{File: proof.File, Pos: proof.Pos}
 	}
-	if !c.MariaDB() || !st.ReadOnly { // on a writable server, the check could wait for a commit
+	if !c.MariaDB() || from.Pos == 0 || !st.ReadOnly { // on a writable server, the check could wait for a commit
 		return proof, nil
 	}
-	stored := f.Stream.Status().WithImported()
-	if from.Pos == 0 {
-		var err error
-		if from, err = afterStored(ctx, c, st, stored); err != nil || from.Pos == 0 {
-			return proof, err
-		}
-	}
-	switch hidden, err := c.Hidden(ctx, from, stored); {
+	switch hidden, err := c.Hidden(ctx, from, f.Stream.Status().WithImported()); {
 	case err != nil:
 		return proof, fmt.Errorf("look for errant transactions in its binlog after %s: %w. If this repeats, copy "+
 			"that file and the later ones, and rebuild the server", from, err)
@@ -49,25 +41,6 @@ func findHidden(
 		return proof, err
 	}
 	return roster.Hidden{}, nil
-}
-
-// afterStored returns where to search a former source that no failover of kingbus has replaced, or zero for another
-// server. The recovery drops whole files, so the search begins after the last file with stored transactions of its own.
-func afterStored(ctx context.Context, c mysqlctl.Conn, st instance.State, stored gtid.Set) (binlog.Position, error) {
-	var own gtid.Set
-	for _, sid := range stored.SIDs() {
-		if st.Owns(sid) {
-			own.AddSet(stored.FilterUUID(sid.UUID))
-		}
-	}
-	if own.IsEmpty() || st.Channel != nil {
-		return binlog.Position{}, nil
-	}
-	from, err := c.After(ctx, own)
-	if err != nil {
-		return from, fmt.Errorf("look for errant transactions in its binlog: %w", err)
-	}
-	return from, nil
 }
 
 // checkHidden refuses a server with such transactions. It stores nothing, so a dry run can call it.

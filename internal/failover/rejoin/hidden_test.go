@@ -56,23 +56,3 @@ func TestHiddenProof(t *testing.T) {
 	s.two.rows["SHOW BINARY LOGS"] = "file|binlog.000001"
 	check("after a restore", false, false)
 }
-
-// TestHiddenAfterPromotion: another tool has replaced the source, so kingbus has no position in its binlog.
-func TestHiddenAfterPromotion(t *testing.T) {
-	for name, tc := range map[string]struct {
-		stored, listed string
-		want           error
-	}{
-		"a former source":         {"0-2-4", "0-2-4", roster.ErrNeedsCopy},
-		"never the source":        {"0-1-4", "0-1-4", nil},
-		"it has lost stored ones": {"0-2-5", "0-2-4", nil}, // another rule refuses that
-	} {
-		s := newSite(t)
-		s.hide()
-		s.must(s.fleet.Store.TakeOver(t.Context(), s.two.login))
-		s.status.Executed, s.two.rows["LIMIT 3"] = s.set(tc.stored), "a,b,c,d,e,f|,,Gtid_list,,,["+tc.listed+"]"
-		if err := RecordHidden(t.Context(), s.fleet, s.conn(), s.two.login, s.state()); !errors.Is(err, tc.want) {
-			t.Errorf("%s: got %v", name, err)
-		}
-	}
-}
