@@ -91,7 +91,7 @@ type Config struct {
 	Quick   bool     // a tenth of the data, to check that everything works
 	Fresh   bool     // generate the binlogs again
 	// Baseline is the binary of 0.9.0 for the phase drain. If it is empty, that phase builds it. Otherwise, it also
-	// takes turns with the peers on MySQL.
+	// runs beside each figure of the first table of docs/performance.md.
 	Baseline string
 	// Rounds is the number of rounds of each interruption. If it is 0, each has its own number.
 	Rounds int

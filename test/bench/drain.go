@@ -20,6 +20,9 @@ import (
 // with autocommit at most 1.1 times as long as with that release.
 const baseline = "37f49e19"
 
+// baselineSuffix ends the names of the figures of that release.
+const baselineSuffix = ", 0.9.0"
+
 // portLoad is what runs through the ports during a switchover. Each node has one writer with autocommit.
 type portLoad struct {
 	name string
@@ -30,17 +33,9 @@ type portLoad struct {
 
 // drain compares the pause of a switchover with that of the baseline.
 func (b *bench) drain(ctx context.Context) (err error) {
-	binary, err := b.baselineBinary(ctx)
-	if err != nil {
-		return err
-	}
 	old, present := &trio{b: b, size: 2}, &trio{b: b, size: 2}
 	defer func() { err = errors.Join(err, old.close(), present.close()) }()
-	for _, t := range []*trio{old, present} {
-		b.cfg.Kingbus, binary = binary, b.cfg.Kingbus // the second swap restores it
-		err = errors.Join(err, t.startKingbus(ctx))
-	}
-	if err != nil {
+	if err := errors.Join(ofBaseline((*trio).startKingbus)(old, ctx), present.startKingbus(ctx)); err != nil {
 		return err
 	}
 	for _, load := range []portLoad{
@@ -59,7 +54,7 @@ func (b *bench) drain(ctx context.Context) (err error) {
 				return t.settle(ctx)
 			}
 		}
-		if err := alternate(b.rounds(9), round(present, load.name), round(old, load.name+", 0.9.0")); err != nil {
+		if err := alternate(b.rounds(9), round(present, load.name), round(old, load.name+baselineSuffix)); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -103,11 +104,21 @@ type loss struct {
 // failover measures the pause of an application's commits when kingbus replaces a lost source.
 func (b *bench) failover(ctx context.Context) error {
 	start := (*trio).startKingbus
-	return b.losses(ctx, []loss{
+	return b.losses(ctx, b.withBaseline([]loss{
 		{name: "killed", rounds: 5, start: start},
 		{name: "killed after a switchover", rounds: 3, start: start, switched: true},
 		{name: "frozen", rounds: 3, start: start, frozen: true},
-	})
+	}))
+}
+
+// withBaseline repeats the first loss with 0.9.0, if Config.Baseline names its binary.
+func (b *bench) withBaseline(all []loss) []loss {
+	if b.cfg.Baseline == "" {
+		return all
+	}
+	old := all[0]
+	old.name, old.start = old.name+baselineSuffix, ofBaseline(old.start)
+	return slices.Insert(all, 1, old)
 }
 
 // losses measures each loss. Each round has new servers, because a lost source can have errant

@@ -33,7 +33,7 @@ func (t *trio) withMySQLPeers(ctx context.Context, f func([]peer) error) error {
 	// A change of source-syncs takes seconds, so that setting has a trio of its own.
 	starts := []setUp{(*trio).startWithoutBinlogSync, startGroup(fastestCommits...), startGroup(fastestAfter...)}
 	if t.b.cfg.Baseline != "" {
-		starts = append(starts, (*trio).startBaseline)
+		starts = append(starts, ofBaseline(startLedBy(0)), ofBaseline((*trio).startWithoutBinlogSync))
 	}
 	return t.b.withTrios(ctx, starts, func(all []*trio) error {
 		peers := []peer{
@@ -43,20 +43,22 @@ func (t *trio) withMySQLPeers(ctx context.Context, f func([]peer) error) error {
 			{name: "group without binlog sync", trio: all[1], skips: skipsAtAll},
 			{name: "group with AFTER", trio: all[2], session: "SET group_replication_consistency = 'AFTER'"},
 		}
-		for _, old := range all[3:] {
-			peers = append(peers, peer{name: "kingbus 0.9.0", trio: old})
+		for i, old := range all[3:] {
+			peers = append(peers, peer{name: peers[i].name + baselineSuffix, trio: old, skips: peers[i].skips})
 		}
 		return f(peers)
 	})
 }
 
-// startBaseline makes the production set-up with Config.Baseline.
-func (t *trio) startBaseline(ctx context.Context) (err error) {
-	defer func(binary string) { t.b.cfg.Kingbus = binary }(t.b.cfg.Kingbus)
-	if t.b.cfg.Kingbus, err = t.b.baselineBinary(ctx); err != nil {
-		return err
+// ofBaseline returns the same set-up with the binary of 0.9.0.
+func ofBaseline(start setUp) setUp {
+	return func(t *trio, ctx context.Context) (err error) {
+		defer func(binary string) { t.b.cfg.Kingbus = binary }(t.b.cfg.Kingbus)
+		if t.b.cfg.Kingbus, err = t.b.baselineBinary(ctx); err != nil {
+			return err
+		}
+		return start(t, ctx)
 	}
-	return startLedBy(0)(t, ctx)
 }
 
 // startWithoutBinlogSync makes the production set-up with source-syncs=innodb, and waits until kingbus has applied
@@ -84,8 +86,16 @@ func (t *trio) startWithoutBinlogSync(ctx context.Context) error {
 
 // withMariaDBPeers runs f with kingbus on MariaDB, and Galera.
 func (b *bench) withMariaDBPeers(ctx context.Context, f func([]peer) error) error {
-	return b.withTrios(ctx, []setUp{(*trio).startKingbusOnMariaDB, (*trio).startGalera}, func(all []*trio) error {
-		return f([]peer{{name: "kingbus on MariaDB", trio: all[0]}, {name: "Galera", trio: all[1]}})
+	starts := []setUp{(*trio).startKingbusOnMariaDB, (*trio).startGalera}
+	if b.cfg.Baseline != "" {
+		starts = append(starts, ofBaseline(starts[0]))
+	}
+	return b.withTrios(ctx, starts, func(all []*trio) error {
+		peers := []peer{{name: "kingbus on MariaDB", trio: all[0]}, {name: "Galera", trio: all[1]}}
+		for _, old := range all[2:] {
+			peers = append(peers, peer{name: peers[0].name + baselineSuffix, trio: old})
+		}
+		return f(peers)
 	})
 }
 

@@ -185,11 +185,11 @@ func (s zoneSide) turn(ctx context.Context, c *wire.Client, took *series) error 
 // zoneLoss measures the pause of an application's commits when the source's zone is lost.
 func (b *bench) zoneLoss(ctx context.Context) error {
 	const rounds = 3
-	for _, l := range []loss{
+	for _, l := range b.withBaseline([]loss{
 		{name: "with the leader", start: startLedBy(0)},
 		{name: "without the leader", start: startLedBy(1)},
 		{name: "group", start: startGroup(fastestDetection)},
-	} {
+	}) {
 		// Both sides probe once a second, so the rounds lose the zone at different times of that second.
 		delay := rest
 		err := b.repeat(l.name, rounds, func() (float64, error) {
