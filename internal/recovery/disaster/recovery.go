@@ -34,6 +34,7 @@ import (
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/stream"
@@ -47,6 +48,7 @@ const newest = 1 << 30
 type Recovery struct {
 	Archive *archive.Archive
 	Dir     string // the new data folder, empty or missing
+	FS      vfs.FS // of the stream in Dir; the operating system's if nil
 	// DataKey encrypts that folder. It may be empty.
 	DataKey datakey.Identities
 	// Unlogged has GTIDs that the operator adds to those of the archive: see archive.File.Unlogged.
@@ -318,7 +320,7 @@ func (r *Recovery) fill(ctx context.Context, dir string, from Archived) (b Begun
 		return b, err
 	}
 	s, err := stream.Open(stream.Config{
-		Dir: dir, Log: r.Log, Cluster: cluster.Config{DataKey: r.DataKey},
+		FS: r.FS, Dir: dir, Log: r.Log, Cluster: cluster.Config{DataKey: r.DataKey},
 		Identity: stream.Identity{ServerID: from.Owner.ServerID, ServerUUID: from.Owner.ServerUUID},
 	})
 	if err != nil {

@@ -142,7 +142,8 @@ func (b *Binlog) load(ctx context.Context) (err error) {
 	}
 	defer b.store.prefetch(ctx, parts)()
 	tail := disaster.Recovery{
-		Archive: b.from.Archive, Dir: dir, Unlogged: b.cfg.Unlogged, Progress: b.shown.loaded, DataKey: b.key,
+		Archive: b.from.Archive, FS: unsynced{}, Dir: dir, DataKey: b.key, Unlogged: b.cfg.Unlogged,
+		Progress: b.shown.loaded,
 	}
 	if err = tail.LoadTail(ctx, b.from.audit); errors.Is(err, stream.ErrDiskFull) {
 		return fmt.Errorf("%s is full: set TMPDIR to a directory with room for two binlog files", b.cfg.TempDir)
@@ -150,7 +151,8 @@ func (b *Binlog) load(ctx context.Context) (err error) {
 	if err != nil {
 		return withoutTail(err, b.from.Archive)
 	}
-	if c.Stream, err = stream.Open(stream.Config{Dir: dir, Cluster: cluster.Config{DataKey: b.key}}); err != nil {
+	c.Stream, err = stream.Open(stream.Config{FS: unsynced{}, Dir: dir, Cluster: cluster.Config{DataKey: b.key}})
+	if err != nil {
 		return err
 	}
 	_, err = c.Lead(ctx)
