@@ -145,8 +145,8 @@ func (p *Plan) planGTIDs() {
 		func(s *server) bool { return s.Needs(instance.GTIDEnforce) && p.takesWrites(s) },
 	) {
 		p.add(Step{
-			What: "STOP until the applications have run all their kinds of statements, and the error logs have no " +
-				"\"Statement violates GTID consistency\"",
+			What: "continue only if you confirm that the applications have run all their kinds of statements, and " +
+				"that the error logs have no \"Statement violates GTID consistency\"",
 			run: p.confirmGTIDs,
 		})
 	}

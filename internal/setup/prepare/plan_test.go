@@ -91,7 +91,7 @@ func TestPlan(t *testing.T) {
 		"a server with applications of its own gets GTIDs": {func(p *Plan) {
 			s := p.servers[1]
 			s.Channel, s.Variables["gtid_mode"], s.Variables["enforce_gtid_consistency"] = nil, "OFF", "OFF"
-		}, []string{"= WARN", "STOP until", "enforce_gtid_consistency = ON"}, copies},
+		}, []string{"= WARN", "only if you confirm", "enforce_gtid_consistency = ON"}, copies},
 		"an empty server":          {empty, []string{"PERSIST_ONLY", copies, "<password>"}, "s secret"},
 		"--no-clone":               {func(p *Plan) { empty(p); p.opts.NoClone = true }, nil, copies},
 		"another patch of 8.0":     {func(p *Plan) { empty(p); older(p) }, nil, copies},
