@@ -202,7 +202,7 @@ func (c *Client) explain(err error) error {
 			"says why. Otherwise, start it", ErrNoNode, c.cfg.URL)
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return fmt.Errorf("%w at %s: start it with `kingbus serve`, "+
+		return fmt.Errorf("%w at %s: start it with `systemctl start kingbus` or `kingbus serve`, "+
 			"or give the address of its HTTP API with --admin or --admin-listen", ErrNoNode, c.cfg.URL)
 	}
 	if unknown := (*tls.CertificateVerificationError)(nil); errors.As(err, &unknown) {

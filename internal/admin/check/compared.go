@@ -35,7 +35,8 @@ func (f *findings) compared(s Servers) (all []LastCompared) {
 			f.warn(health.Finding{
 				ID: "never_compared", Server: r.Name, Effects: health.Remark, Goals: goals(health.Failover),
 				Text: "its rows were not compared with those of the source since it became a replica",
-				Next: "`" + health.CompareCommand(r.Name) + "` does that, and only reads: see docs/compare.md",
+				Next: "`" + health.CompareCommand(r.Name) + "` does that, and only reads. It asks for " +
+					"the password of the account for backups: see docs/compare.md",
 			})
 		}
 	}
