@@ -57,7 +57,8 @@ func backupScheduleCommand(p cli.Process) *cobra.Command {
 		", \"-\" for standard input; default: keep the stored one, or ask")
 	flags.BoolVar(&s.opts.Compare, "compare", false, "also compare the rows of each replica with the source once "+
 		"a week; default: yes for a new timer on a machine with a node, unless you give --compare=false")
-	flags.BoolVar(&s.now, "now", false, "make and test a backup at once, and wait for it")
+	flags.BoolVar(&s.now, "now", false, "run the nightly job at once, and wait for it. It makes and tests a "+
+		"backup, or only tests one that another machine has begun in the last 30 minutes")
 	flags.StringSliceVar(&s.opts.Replace, "replace", nil, "change these `PARTS` if they differ: "+
 		strings.Join(schedule.Parts, ", "))
 	flags.StringVar(&s.opts.EnvironmentFile, "environment-file", "", "`FILE` with variables for the service, "+
@@ -135,14 +136,15 @@ func (s *backupSchedule) run(ctx context.Context, on schedule.Machine, out cli.P
 	fmt.Fprint(out.Steps(), describeSchedule(r, "", false))
 	switch {
 	case s.now:
-		fmt.Fprintln(out.Steps(), "making and testing a backup; `journalctl -f -u kingbus-backup` shows the progress")
+		fmt.Fprintln(out.Steps(), "running the nightly job; `journalctl -f -u kingbus-backup` shows the progress")
 		if journal, err := plan.BackUpNow(ctx); err != nil {
 			for line := range strings.Lines(journal) {
 				fmt.Fprintln(s.p.Stderr, "  "+cli.Printable(strings.TrimSpace(line)))
 			}
 			return err
 		}
-		return out.Result(r, "The service has succeeded. `kingbus backup list` shows the backup and its test.")
+		return out.Result(r, "The job has succeeded. `kingbus backup list` shows the backup and its test. If another "+
+			"machine had just made one, the job has only tested that; `kingbus backup create` always makes a new one.")
 	case s.opts.NoEnable:
 		return out.Result(r, "The files are in place. Run the command without --no-enable to start the timer.")
 	case doubt != "":
