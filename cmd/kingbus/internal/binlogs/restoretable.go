@@ -266,7 +266,7 @@ func (t *tableRestore) restore(ctx context.Context, from *archived.Archive) erro
 			return t.out.Result(t.result, onlyAStart)
 		}
 		return t.out.Result(t.result, "dry run: nothing was restored. The command shows the tables after the replay, "+
-			"and then asks")
+			"and asks before it changes the source")
 	}
 	if t.managed == nil {
 		t.managed = from.Managed
