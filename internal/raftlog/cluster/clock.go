@@ -48,6 +48,9 @@ func (n *Node) countTime(due time.Time) {
 		}
 	}
 	n.ticks(passed)
+	if !group.IsVoter(n.id) {
+		n.forgetSilentLeader()
+	}
 	// Candidates of the same moment may all fail, and the cluster has no leader for another election timeout.
 	// So each voter has a moment of its own within the tick.
 	turn := 0
@@ -61,6 +64,18 @@ func (n *Node) countTime(due time.Time) {
 		next -= tick
 	}
 	n.clock.Reset(next)
+}
+
+// forgetSilentLeader makes a learner notice that it is cut off. Raft forgets a leader only when it begins an election,
+// which a voter does after two election timeouts at the latest, and a learner never.
+func (n *Node) forgetSilentLeader() {
+	c := n.contact.Load()
+	if n.raw == nil || c == nil || c.leader == 0 {
+		return
+	}
+	if min(time.Since(c.since), time.Since(n.leaders.last.at)) > 2*n.cfg.Election {
+		_ = n.raw.ForgetLeader() // it never fails
+	}
 }
 
 func (n *Node) ticks(count int) {

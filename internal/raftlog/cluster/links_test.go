@@ -30,6 +30,28 @@ func (g *group) others(m *member) (out []*member) {
 	return out
 }
 
+// TestLearnerCutOff: a learner knows no leader while it is cut off, and keeps a leader that is only idle.
+func TestLearnerCutOff(t *testing.T) { bubble.Test(t, testLearnerCutOff) }
+
+func testLearnerCutOff(t *testing.T) {
+	g := newGroup(t, "n1")
+	leader := g.start().leader()
+	learner := g.add("n2")
+	g.propose(numbered(0, 100))
+	g.converge(1)
+	follows := func() bool { return learner.node.Leader() == leader.node.id }
+	g.await("the learner knows the leader", follows)
+	select {
+	case <-learner.node.LeaderChanged():
+		t.Error("the learner has forgotten an idle leader")
+	case <-time.After(10 * learner.node.cfg.Election):
+	}
+	g.net.set(leader.name, learner.name, true)
+	g.await("the learner knows no leader", func() bool { return learner.node.Leader() == 0 })
+	g.net.set(leader.name, learner.name, false)
+	g.await("the learner knows the leader again", follows)
+}
+
 // TestLeaderCutOff: a leader must give up leadership if it cannot send to the other nodes, cannot
 // receive from them, or both. The entries that it accepted meanwhile are void. When it is connected
 // again, it gets the entries of the others.
