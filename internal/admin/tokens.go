@@ -41,9 +41,9 @@ var errSharedOff = NewError(api.CodeUnauthorized, "this shared token is turned o
 		"with the node's --config or --data-dir")
 
 var errCutOff = NewError(api.CodeNoLeader,
-	"this node has no leader, so it cannot know whether the token was revoked, and lets it only read",
+	"this node has no leader, so it cannot know whether the token is still valid, and lets it only read",
 	"use another node. If the majority is lost, run the command on the node, as root or as the user of kingbus, "+
-		"and without a named token")
+		"and without --admin or a named token")
 
 // identify returns the identity that a token gives to a request.
 func (s *Server) identify(r *http.Request, secret string) identity {
@@ -88,7 +88,7 @@ func (s *Server) named(hash token.Hash) identity {
 			"get a new one from `kingbus token create`")
 	case t.ReadOnly:
 		id.rights = api.MayLook
-	case s.cfg.CutOff != nil && s.cfg.CutOff(): // the binlog of this node is from before any revocation
+	case s.cutOff(): // the binlog of this node is from before any revocation
 		id.rights, id.denial = api.MayRead, errCutOff
 	default:
 		id.rights = api.MayChange
@@ -96,14 +96,21 @@ func (s *Server) named(hash token.Hash) identity {
 	return id
 }
 
-// shared returns the identity of a shared token. If the token is turned off, api.ProofHeader decides.
+func (s *Server) cutOff() bool { return s.cfg.CutOff != nil && s.cfg.CutOff() }
+
+// shared returns the identity of a shared token. If the token is turned off, or the other nodes may have turned it off,
+// api.ProofHeader decides.
 func (s *Server) shared(r *http.Request, id identity) identity {
+	proof := r.Header.Get(api.ProofHeader)
+	local := s.local(r, token.HashOf(proof))
 	if id.valid() {
 		id.shared = true
+		if id.rights == api.MayChange && local.rights == api.MayNothing && s.cutOff() {
+			id.rights, id.denial = api.MayRead, errCutOff
+		}
 		return id
 	}
-	proof := r.Header.Get(api.ProofHeader)
-	if local := s.local(r, token.HashOf(proof)); local.rights > api.MayNothing {
+	if local.rights > api.MayNothing {
 		local.rights = id.rights
 		return local
 	}

@@ -98,8 +98,8 @@ func TestNamedTokens(t *testing.T) {
 	holder{}.want(t, s, 401, "POST /api/v1/console/session", unused)
 }
 
-// TestTokensCutOff: a node that may have missed a revocation lets a named token only read. The tokens in its own files
-// still work, so an operator can repair the cluster.
+// TestTokensCutOff: a node that may have missed a revocation lets named and shared tokens only read. Commands on
+// the node still work, so an operator can repair the cluster.
 func TestTokensCutOff(t *testing.T) {
 	const local = "the local token"
 	cutOff := false
@@ -109,18 +109,21 @@ func TestTokensCutOff(t *testing.T) {
 	ann := newToken(t, s, `{"name":"ann"}`)
 	session := enter(t, s, code(t, s, ann.token))
 	cutOff = true
-	for _, request := range []string{aChange, "POST /api/v1/passwords/read", "POST /api/v1/source/emergency"} {
-		if got := ann.want(t, s, 503, request, "{}"); !strings.Contains(got, "on the node") {
-			t.Errorf("%s: the refusal names no way on: %s", request, got)
+	for _, h := range []holder{ann, {token: testToken}, {token: testToken, proof: local}} {
+		for _, request := range []string{aChange, "POST /api/v1/passwords/read", "POST /api/v1/source/emergency"} {
+			if got := h.want(t, s, 503, request, "{}"); !strings.Contains(got, "on the node") {
+				t.Errorf("%s: the refusal names no way on: %s", request, got)
+			}
 		}
+		h.want(t, s, 200, aLook, "")
+		h.want(t, s, 200, aRead, "")
 	}
-	ann.want(t, s, 200, aLook, "")
-	ann.want(t, s, 200, aRead, "")
 	wantSession(t, s, session, 200)
-	holder{token: testToken}.want(t, s, 204, aChange, "")
+	holder{token: testToken, proof: local, local: true}.want(t, s, 204, aChange, "")
 	holder{token: local, local: true}.want(t, s, 204, aChange, "")
 	cutOff = false
 	ann.want(t, s, 204, aChange, "")
+	holder{token: testToken}.want(t, s, 204, aChange, "")
 }
 
 // TestSharedTokensOff: only named tokens, commands on the node and a join keep working.

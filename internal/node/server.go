@@ -134,14 +134,14 @@ func (n *Node) refreshAccounts(ctx context.Context) *wire.Error {
 		"or has no leader, and may lack the latest accounts; try again, or use another node")
 }
 
-// cutOffAfter is how long a node without a leader relies on its accounts and named tokens. No election takes that long.
+// cutOffAfter is how long a node without a leader relies on its accounts and tokens. No election takes that long.
 const cutOffAfter = time.Minute
 
 // cutOff reports whether the other nodes may have revoked an account or a token long ago. Its holder may still read the
 // binlog here, because this node has nothing from after the revocation. But the holder must not reach the servers.
 func (n *Node) cutOff() bool {
 	group := n.stream.Cluster()
-	if group.Leader() != 0 {
+	if group.Leader() != 0 || group.Waiting() {
 		return false
 	}
 	st := group.Status()

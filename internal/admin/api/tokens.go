@@ -20,7 +20,7 @@ var (
 		takes("a state of the shared tokens"))
 )
 
-// ProofHeader has a second secret, which counts if the request has a shared token that is turned off. A
+// ProofHeader has a second secret, which counts if the request has a shared token that may be turned off. A
 // command on a node sends the node's local token. `kingbus join` sends the claim with which it has redeemed its
 // join token. So neither has to know the state of the shared tokens, or the version of the node.
 const ProofHeader = "Kingbus-Proof"
