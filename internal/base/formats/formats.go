@@ -46,7 +46,8 @@ type Record struct {
 // HeardKey is the setting with the last sign of life of an idle source that skips the sync of its binlog.
 const HeardKey = "heard"
 
-// ArchivedServers is the data format from which the archive has the addresses, keys and CAs of the servers.
+// ArchivedServers is the data format from which the archive has the addresses, keys and CAs of the servers, and
+// the addresses of the nodes.
 const ArchivedServers = 12
 
 // CAFilesKey is the setting that says where the machines of the servers have the cluster's CA.
@@ -415,7 +416,7 @@ func objects() []Record {
 			map[string]uint16{
 				"complete": 7, "retention": Backups, "retention.long_term": LongTerm, "backup_overdue": 8,
 				"format": 7, "oldest": 7, "ends": 7, "copy": 7, "owner.format": 7, "clock_ahead": 9,
-				"final": 11, "servers": ArchivedServers,
+				"final": 11, "servers": ArchivedServers, "nodes": ArchivedServers,
 			},
 			"what the cluster knows about its binlog beyond the files; also its lease",
 		},
@@ -423,7 +424,7 @@ func objects() []Record {
 			Object, "histories/", 7,
 			map[string]uint16{
 				"retention.long_term": LongTerm, "backup_overdue": 8, "clock_ahead": 9,
-				"final": 11, "servers": ArchivedServers,
+				"final": 11, "servers": ArchivedServers, "nodes": ArchivedServers,
 			},
 			"a lasting copy of the first state with each history or import",
 		},

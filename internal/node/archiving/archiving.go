@@ -95,6 +95,7 @@ func (a *Archiver) prepareUploads(p Progress) {
 		CurrentUntil: p.CurrentUntil,
 		Left:         p.Left,
 		Servers:      p.Servers,
+		Addresses:    a.Stream.Cluster().Addresses,
 		Peers:        a.Peers,
 		Protecting:   p.Protecting,
 		AllowsPlain:  p.AllowsPlain,

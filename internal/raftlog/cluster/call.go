@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"kingbus/internal/raftlog/peer"
@@ -212,4 +213,15 @@ func (n *Node) probe(ctx context.Context, address string) (peer.Hello, error) {
 		return peer.Hello{}, fmt.Errorf("identify the node at %s: %w", address, err)
 	}
 	return h, c.Close()
+}
+
+// Answers reports whether a node of a cluster may run at an address. It needs no secret. A node with TLS tells
+// strangers nothing about its cluster, so any such node counts.
+func Answers(ctx context.Context, address string, cluster uint64) bool {
+	c, h, err := peer.Dial(ctx, peer.Config{}, address, peer.Hello{Kind: peer.KindCall, MaxFormat: math.MaxUint16})
+	if err != nil {
+		return errors.Is(err, peer.ErrPeerTLS)
+	}
+	_ = c.Close() // it has answered
+	return h.Cluster == cluster
 }

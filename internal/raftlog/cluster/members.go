@@ -75,6 +75,17 @@ func (n *Node) LeaderName() string {
 	return ""
 }
 
+// Addresses returns the addresses of the members by their names. A node that accepts no peers has none.
+func (n *Node) Addresses() map[string]string {
+	all := map[string]string{}
+	for _, m := range n.group().Members {
+		if m.Address != "" {
+			all[m.Name] = m.Address
+		}
+	}
+	return all
+}
+
 // Members returns the members, sorted by name.
 func (n *Node) Members() []MemberStatus {
 	progress := map[uint64]tracker.Progress{}

@@ -249,7 +249,7 @@ func (r *Recovery) Begin(ctx context.Context, from Archived) (b Begun, err error
 	if err := CheckEmpty(r.Dir); err != nil {
 		return b, err
 	}
-	if err := r.awaitLease(ctx, from); err != nil {
+	if err := r.awaitStop(ctx, from); err != nil {
 		return b, fmt.Errorf("nothing was changed: %w", err)
 	}
 	defer func() {

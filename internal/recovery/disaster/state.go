@@ -31,7 +31,8 @@ func historiesUpTo(found *Archived, last string) (history.List, error) {
 	list = list.UpTo(list.Of(last))
 	settings := maps.Clone(found.State.Settings)
 	settings[history.Key] = meta.Encode(list)
-	found.State = archive.State{File: found.State.File, Settings: settings} // the rest is of a later history
+	// The rest of the state is of a later history.
+	found.State = archive.State{File: found.State.File, Settings: settings, Nodes: found.State.Nodes}
 	return list, nil
 }
 

@@ -35,6 +35,7 @@ func archiving(t *testing.T, s *stream.Stream, in store.Store) (stop func()) {
 	u := upload.New(upload.Config{
 		Archive: archive.New(archive.Config{Store: in}), Stream: s, Node: "n1", Lag: time.Second,
 		Retention: func() archive.Retention { return archive.Retention{} }, Log: slog.New(slog.DiscardHandler),
+		Addresses: s.Cluster().Addresses,
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})

@@ -57,6 +57,8 @@ type State struct {
 	Copy string `json:"copy,omitempty"`
 	// Servers are the managed servers and the source. They are stored from data format 12 on.
 	Servers []Server `json:"servers,omitempty"`
+	// Nodes has the peer addresses of the nodes, by name. They are stored from data format 12 on.
+	Nodes map[string]string `json:"nodes,omitempty"`
 }
 
 // Server says how a MySQL server of the cluster proves who it is. It has no secrets.

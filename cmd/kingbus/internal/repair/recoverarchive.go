@@ -163,6 +163,11 @@ func (r *recoverer) create(ctx context.Context, job *disaster.Recovery, found di
 			"nothing in the archive. To replace that cluster, stop its nodes. If you cannot reach them, give --%s",
 			err, takeOverFlag)
 	}
+	if errors.Is(err, disaster.ErrNodesRun) {
+		return fmt.Errorf("%w. They may have more than the archive, so repair that cluster, or recover it from such a "+
+			"node: see docs/outage/majority-lost.md. To replace it, stop its nodes. If these are new nodes at the "+
+			"former addresses, give --%s", err, takeOverFlag)
+	}
 	report.NewCluster, report.End, report.Written = begun.ClusterID, begun.End, begun.Written
 	return err
 }

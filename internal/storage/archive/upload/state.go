@@ -87,6 +87,9 @@ func (t *term) storeState(ctx context.Context) error {
 	if t.Servers != nil && state.Format >= formats.ArchivedServers {
 		state.Servers = t.Servers()
 	}
+	if t.Addresses != nil && state.Format >= formats.ArchivedServers {
+		state.Nodes = t.Addresses()
+	}
 	text := string(meta.Encode(state))
 	if state.Ends = t.archivedEnds(st); !slices.Equal(state.Ends, t.state.seen) {
 		t.state.seen, t.state.seenAt = state.Ends, now

@@ -60,6 +60,8 @@ type Config struct {
 	Left func() bool
 	// Servers returns archive.State.Servers. It may be nil.
 	Servers func() []archive.Server
+	// Addresses returns archive.State.Nodes. It may be nil.
+	Addresses func() map[string]string
 	// Peers returns the other nodes of the cluster. It may be nil.
 	Peers func() []Peer
 	// Protecting is formats.Protecting for the protections whose use the settings do not show. It may be nil.
