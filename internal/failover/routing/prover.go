@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/dialer"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/port/primaryproxy"
@@ -53,6 +55,9 @@ type prover struct {
 	// pending is an earlier sample with commits that kingbus lacked. Under load, that is true of each new one.
 	pending sample
 	proof   primaryproxy.Proof
+	// inherited is Commits.Foreign of the first sample, which precedes the first client. kingbus may never get these
+	// GTIDs, so they must not hold a response.
+	inherited *gtid.Set
 }
 
 // sample has all commits of the source before a time.
@@ -237,5 +242,12 @@ func (p *prover) read(ctx context.Context) (s sample, err error) {
 	defer cancel()
 	s.at = time.Now()
 	s.Commits, err = instance.ReadCommits(ctx, p.conn)
-	return s, errors.Join(err, ctx.Err())
+	if err = errors.Join(err, ctx.Err()); err != nil {
+		return s, err
+	}
+	p.inherited = cmp.Or(p.inherited, new(s.Foreign))
+	foreign := s.Foreign.Subtract(*p.inherited)
+	s.Written.AddSet(foreign)
+	s.Completed.AddSet(foreign)
+	return s, nil
 }

@@ -306,6 +306,10 @@ func (f *fake) do(sql string) (columns []string, rows [][]string) {
 	switch {
 	case sql == "SELECT @@GLOBAL.gtid_purged AS purged":
 		return []string{"purged"}, [][]string{{f.purged}}
+	case has("AS writer"):
+		return strings.Fields("writer owned completed purged"), [][]string{{f.UUID, "", f.executed, f.purged}}
+	case has("AS semi_sync_on"):
+		return []string{"semi_sync_on"}, [][]string{{shown(f.semiSync, "1", "0")}}
 	case has("AS committing"):
 		return []string{"committing", "time", "rows", "id"}, nil
 	case has("Com_replica_stop"):

@@ -17,6 +17,9 @@ type Commits struct {
 	UUID string
 	// Written includes the commits that wait for semi-sync. Completed has at least all others.
 	Written, Completed gtid.Set
+	// Foreign has the completed commits in the binlog of a MySQL whose GTIDs have another UUID, as after SET gtid_next.
+	// The other two sets lack them.
+	Foreign gtid.Set
 	// End is a position after all completed commits of a MariaDB, whose GTIDs do not show which commits wait.
 	End binlog.Position
 }
@@ -28,17 +31,19 @@ func ReadCommits(ctx context.Context, c Conn) (Commits, error) {
 	}
 	// A transaction that is owned now may be executed a moment later.
 	v, err := Row(ctx, c, "SELECT @@GLOBAL.server_uuid AS writer, @@GLOBAL.gtid_owned AS owned, "+
-		"@@GLOBAL.gtid_executed AS completed LIMIT 1")
+		"@@GLOBAL.gtid_executed AS completed, @@GLOBAL.gtid_purged AS purged LIMIT 1")
 	if err != nil {
 		return Commits{}, err
 	}
 	uuid, badUUID := gtid.ParseUUID(v["writer"])
 	executed, badSet := gtid.ParseSet(v["completed"])
+	purged, badPurged := gtid.ParseSet(v["purged"])
 	out := Commits{
 		UUID: v["writer"], Written: ParseOwned(v["owned"]).FilterUUID(uuid), Completed: executed.FilterUUID(uuid),
 	}
 	out.Written.AddSet(out.Completed)
-	return out, errors.Join(badUUID, badSet)
+	out.Foreign = executed.Subtract(out.Completed).Subtract(purged)
+	return out, errors.Join(badUUID, badSet, badPurged)
 }
 
 func readMariaCommits(ctx context.Context, c Conn) (Commits, error) {
