@@ -2,6 +2,7 @@ package mysqlctl
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -42,11 +43,13 @@ func TestFenceBlamesNoReader(t *testing.T) {
 	}
 }
 
-// TestFenceNamesWrite: a failed fence names a long write, and not an older read.
+// TestFenceNamesWrite: a failed fence names a long write, and not an older read. On MySQL, a read in a procedure
+// also counts as a write, because the procedure may have committed before.
 func TestFenceNamesWrite(t *testing.T) {
 	for _, flavour := range []mysqltest.Flavour{mysqltest.MySQL97, mysqltest.MariaDB118} {
 		t.Run(string(flavour), func(t *testing.T) {
-			inst := mysqltest.Start(t, mysqltest.Options{Flavour: flavour})
+			statements := []string{"--performance-schema-max-statement-classes=300"} // the kit turns them off
+			inst := mysqltest.Start(t, mysqltest.Options{Flavour: flavour, Args: statements})
 			s := Server{Name: "db", Host: inst.Host, Port: uint16(inst.Port), User: "manager", Password: secret}
 			manager := mysqltest.User{Name: s.User, Password: secret, Grants: "ALL"}
 			if err := inst.CreateUser(t.Context(), manager); err != nil {
@@ -56,8 +59,11 @@ func TestFenceNamesWrite(t *testing.T) {
 			var clients sync.WaitGroup
 			t.Cleanup(clients.Wait)
 			const write = "INSERT INTO d.b SELECT SLEEP(600)"
-			for _, sql := range []string{"select SLEEP(600)", write} {
-				clients.Go(func() { _ = inst.Exec(t.Context(), sql) }) // the end of the test interrupts it
+			const nested = "DO SLEEP(600)"
+			must(t, inst, "CREATE PROCEDURE d.p() "+nested)
+			for _, sql := range []string{nested, "select SLEEP(600)", write} {
+				request := strings.Replace(sql, nested, "CALL d.p()", 1)
+				clients.Go(func() { _ = inst.Exec(t.Context(), request) }) // the end of the test interrupts it
 				wait.For(t, sql, func() error {
 					n, err := inst.QueryValue(t.Context(),
 						"SELECT COUNT(*) FROM information_schema.processlist WHERE time > 1 AND info = '"+sql+"'")
@@ -65,7 +71,12 @@ func TestFenceNamesWrite(t *testing.T) {
 				})
 			}
 			err := On(t.Context(), s, func(c Conn) error {
-				_, err := c.Fence(t.Context(), always)
+				writes, err := c.RunningWrites(t.Context())
+				calls := slices.IndexFunc(writes, func(w Write) bool { return w.calls && !w.Long() })
+				if err != nil || !c.MariaDB() && (len(writes) != 2 || calls < 0) {
+					t.Errorf("the writes are %v, %v; want the CALL and the INSERT", writes, err)
+				}
+				_, err = c.Fence(t.Context(), always)
 				return err
 			})
 			if err == nil || !strings.HasSuffix(err.Error(), "of the type INSERT") { // the read-only token sees it

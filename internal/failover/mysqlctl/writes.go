@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"kingbus/internal/mysql/instance"
@@ -23,9 +24,11 @@ type Write struct {
 	Committing bool
 	client     string
 	statement  *scan.Statement
-	// reads means that the session only reads now, but has uncommitted changes. That can be a part of a write, because
-	// the process list shows the present statement of a trigger or a stored routine.
+	// reads means that the session only reads now, but has uncommitted changes, or calls a procedure. That can be a
+	// part of a write, because the process list shows the present statement of a trigger or a stored routine.
 	reads bool
+	// calls means that the statement is a part of a procedure, which may have committed changes before.
+	calls bool
 }
 
 // Long reports whether the statement writes, and has run for at least a second. The server counts the ticks of its
@@ -58,8 +61,11 @@ func (w Write) Migrates() bool { return w.statement.Migrates() }
 
 // String describes the statement without its data, because clients with the read-only token see the text.
 func (w Write) String() string {
-	return fmt.Sprintf("connection %d, %s, running for %d s: %s", w.ID, w.client, w.Seconds,
-		describeStatement(w.statement))
+	what := describeStatement(w.statement)
+	if w.calls {
+		what += " in a stored procedure"
+	}
+	return fmt.Sprintf("connection %d, %s, running for %d s: %s", w.ID, w.client, w.Seconds, what)
 }
 
 var (
@@ -86,18 +92,32 @@ func (c Conn) RunningWrites(ctx context.Context) (writes []Write, err error) {
 		"id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx WHERE trx_rows_modified > 0), "+
 		"state IN ("+commitStates+") OR state LIKE 'Waiting for semi-sync ACK%' FROM "+
 		instance.Processes(c)+" WHERE "+applications+" AND command <> 'Sleep' AND info IS NOT NULL ORDER BY time DESC")
+	callers := sync.OnceValue(func() []string { return c.callers(ctx) })
 	for _, row := range rows {
 		id, _ := strconv.ParseUint(string(row[0]), 10, 64) // the greeting has only the lower 32 bits, too
 		seconds, _ := strconv.Atoi(string(row[2]))
 		text := string(row[3])
-		if reads := onlyReads(text); !reads || string(row[4]) == "1" {
+		reads := onlyReads(text)
+		writing := !reads || string(row[4]) == "1"
+		if calls := !writing && slices.Contains(callers(), string(row[0])); writing || calls {
 			writes = append(writes, Write{
 				ID: uint32(id), Seconds: seconds, Committing: string(row[5]) == "1",
-				client: string(row[1]), statement: &scan.Statement{Text: text}, reads: reads,
+				client: string(row[1]), statement: &scan.Statement{Text: text}, reads: reads, calls: calls,
 			})
 		}
 	}
 	return writes, err
+}
+
+// callers returns the connections that are inside a stored procedure. The privilege for that is optional, and MariaDB
+// has no performance_schema by default.
+func (c Conn) callers(ctx context.Context) []string {
+	if c.MariaDB() {
+		return nil
+	}
+	ids, _ := instance.Column(ctx, c, "SELECT processlist_id AS calling FROM "+instance.CurrentStatements+
+		" JOIN performance_schema.threads USING (thread_id) WHERE object_type = 'PROCEDURE' AND end_event_id IS NULL")
+	return ids
 }
 
 // withLongestWrite adds to the error of a fence the statement that has most likely blocked it. An idle

@@ -244,6 +244,9 @@ func (m *machine) run(sql string) (columns []string, rows [][]string, err error)
 		}
 		return []string{"committing", "time", "rows", "id"}, rows, nil
 	}
+	if strings.Contains(sql, "AS calling") {
+		return []string{"calling"}, nil, nil
+	}
 	if strings.Contains(sql, "id AS running") {
 		return m.w.showRunning()
 	}

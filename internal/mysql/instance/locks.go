@@ -12,6 +12,9 @@ import (
 	"kingbus/internal/mysql/wire"
 )
 
+// CurrentStatements is the table in which a MySQL shows the stored program that runs a statement.
+const CurrentStatements = "performance_schema.events_statements_current"
+
 // MetadataLocks is the table in which a MySQL shows who holds a lock.
 const MetadataLocks = "performance_schema.metadata_locks"
 

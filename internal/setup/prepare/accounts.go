@@ -55,6 +55,7 @@ func (p *Plan) accountsOf(s *server, events bool) []account {
 		own.global += ", " + instance.CloneGrants + ", SYSTEM_USER"
 		own.table += " " + instance.ApplierOptions + " " + instance.ConnectionOptions + " " + instance.MetadataLocks
 		own.table += " " + strings.Join(instance.UserTables(), " ") + " " + instance.InventoryTables
+		own.table += " " + instance.CurrentStatements
 	}
 	if !p.followsOnly(s) {
 		own.global += ", REFERENCES" // shows the definitions of tables, but not their rows
