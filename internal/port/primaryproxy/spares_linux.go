@@ -6,8 +6,10 @@ const (
 	// bufferSize is MySQL's default net_buffer_length, so a short response is one piece.
 	bufferSize = 16 << 10
 	// buffers is the number of all buffers. Held responses and slow clients can occupy all of them. The other
-	// connections then use pipes.
+	// connections then use pipes, and allocate shortPiece.
 	buffers = 64
+	// shortPiece is more than a COMMIT, a clean-up or their responses need.
+	shortPiece = 512
 	// pipeSize is the capacity of a pipe. Larger pipes save little CPU time.
 	pipeSize = 256 << 10
 	// sparePipes is how many unused pipes are kept.

@@ -25,7 +25,7 @@ func (s spares) transfer(to, from *net.TCPConn, f flow) error {
 	var moved error
 	err = in.Read(func(socket uintptr) (ended bool) { // called whenever there may be data
 		moved = d.move(socket)
-		for errors.Is(moved, errSkip) { // splice has discarded the piece with its pipe
+		for errors.Is(moved, errSkip) || errors.Is(moved, errShort) { // splice has ended early
 			moved = d.move(socket)
 		}
 		return !errors.Is(moved, unix.EAGAIN)
@@ -33,8 +33,11 @@ func (s spares) transfer(to, from *net.TCPConn, f flow) error {
 	return cmp.Or(err, moved)
 }
 
-// direction is one direction of a connection. Moving data allocates nothing, because each garbage collection
-// scans the stacks of all connections.
+// errShort ends a splice before a short piece.
+var errShort = errors.New("the next piece must be copied")
+
+// direction is one direction of a connection. While a buffer is spare, moving data allocates nothing, because each
+// garbage collection scans the stacks of all connections.
 type direction struct {
 	spares   spares
 	to       syscall.RawConn
@@ -49,7 +52,8 @@ type direction struct {
 }
 
 // move moves everything that the socket from has received. It returns EAGAIN if more data may follow, and
-// nil at the end. Little data is cheaper to copy, and much data is cheaper to splice.
+// nil at the end. Little data is cheaper to copy, and much data is cheaper to splice. A short piece is always copied,
+// because the dialogue must see each COMMIT, and its response.
 func (d *direction) move(from uintptr) error {
 	select {
 	case b := <-d.spares.buffers:
@@ -59,11 +63,12 @@ func (d *direction) move(from uintptr) error {
 			return err
 		}
 	default:
+		size := shortPiece
 		if d.flow.watched() {
-			full, err := d.copy(from, make([]byte, bufferSize))
-			if !full {
-				return err
-			}
+			size = bufferSize
+		}
+		if full, err := d.copy(from, make([]byte, size)); !full {
+			return err
 		}
 	}
 	return d.splice(from)
@@ -95,6 +100,10 @@ func (d *direction) splice(from uintptr) error {
 		return err
 	}
 	for {
+		if unread(from) < shortPiece {
+			d.spares.putPipe(p)
+			return errShort
+		}
 		n, err := spliceCall(from, p.in, pipeSize)
 		if err != nil || n == 0 {
 			d.spares.putPipe(p)
@@ -156,6 +165,13 @@ func spliceCall(from, to uintptr, most int) (int, error) {
 			return result(n, err)
 		}
 	}
+}
+
+// unread returns how many bytes wait in a socket. After an error, it returns 0, and the next read reports the error.
+func unread(socket uintptr) int {
+	var n int32
+	_, _, _ = unix.RawSyscall(unix.SYS_IOCTL, socket, unix.SIOCINQ, uintptr(unsafe.Pointer(&n)))
+	return int(n)
 }
 
 func result(n uintptr, err unix.Errno) (int, error) {

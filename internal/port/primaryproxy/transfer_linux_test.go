@@ -6,11 +6,12 @@ import (
 	"errors"
 	"io"
 	"net"
+	"strings"
 	"testing"
 )
 
 // transferring runs a transfer. The test writes into one connection, and reads from the other.
-func transferring(t *testing.T, s spares, admit func() error) (in, out net.Conn, ended <-chan error) {
+func transferring(t *testing.T, s spares, admit admitter) (in, out net.Conn, ended <-chan error) {
 	t.Helper()
 	l, open := listen(t), opened(t)
 	in, from := open(net.Dial("tcp", l.Addr().String())), open(l.Accept()).(*net.TCPConn)
@@ -19,7 +20,7 @@ func transferring(t *testing.T, s spares, admit func() error) (in, out net.Conn,
 	done := make(chan error, 1)
 	go func() {
 		defer s.close()
-		err := s.transfer(to, from, admitter(admit))
+		err := s.transfer(to, from, admit)
 		_ = to.CloseWrite()
 		done <- err
 	}()
@@ -35,7 +36,7 @@ func TestPieces(t *testing.T) {
 				for len(s.buffers) > free {
 					<-s.buffers
 				}
-				in, out, ended := transferring(t, s, func() error { return refusal })
+				in, out, ended := transferring(t, s, func([]byte) error { return refusal })
 				data := make([]byte, size)
 				_, _ = rand.Read(data)
 				go func() {
@@ -58,8 +59,44 @@ func TestPieces(t *testing.T) {
 	}
 }
 
+// TestShortPieces: the flow sees a COMMIT without a free buffer, and if it arrives during the splice of a statement.
+func TestShortPieces(t *testing.T) {
+	const commit = "COMMIT"
+	for _, free := range []int{0, 1} {
+		s := newSpares()
+		for len(s.buffers) > free {
+			<-s.buffers
+		}
+		pieces := make(chan string)
+		in, out, _ := transferring(t, s, func(piece []byte) error {
+			pieces <- string(piece)
+			<-pieces
+			return nil
+		})
+		go func() { _, _ = io.Copy(io.Discard, out) }()
+		// next returns the next piece, and writes more data while the piece waits.
+		next := func(more string) string {
+			piece := <-pieces
+			_, _ = io.WriteString(in, more)
+			pieces <- ""
+			return piece
+		}
+		_, _ = io.WriteString(in, commit)
+		if got := next(strings.Repeat("x", bufferSize+2*shortPiece)); got != commit {
+			t.Fatalf("%d buffers: the flow sees %q", free, got)
+		}
+		next("")
+		if got := next(commit); got != "" {
+			t.Fatalf("%d buffers: the rest of a long statement is copied", free)
+		}
+		if got := next(""); got != commit {
+			t.Errorf("%d buffers: after a long statement, the flow sees %q", free, got)
+		}
+	}
+}
+
 func TestTransferAllocatesNothing(t *testing.T) {
-	in, out, _ := transferring(t, newSpares(), func() error { return nil })
+	in, out, _ := transferring(t, newSpares(), func([]byte) error { return nil })
 	packet := make([]byte, 100)
 	got := testing.AllocsPerRun(100, func() {
 		_, _ = in.Write(packet)
@@ -73,8 +110,8 @@ func TestTransferAllocatesNothing(t *testing.T) {
 }
 
 // admitter is a flow that needs no data.
-type admitter func() error
+type admitter func(piece []byte) error
 
-func (a admitter) admit([]byte) error { return a() }
-func (admitter) watched() bool        { return false }
-func (admitter) sent()                {}
+func (a admitter) admit(piece []byte) error { return a(piece) }
+func (admitter) watched() bool              { return false }
+func (admitter) sent()                      {}
