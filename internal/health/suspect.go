@@ -44,6 +44,10 @@ func suspectTables(c *Case) (all Findings) {
 			f.Next = c.compareAdvice(tableFlags(r.Scope)) + ", and ends this finding for each equal table. " +
 				"If a difference does not matter, run `" + f.AcceptCommand() + "`"
 		}
+		if !r.Recurs.IsZero() {
+			f.Next = "the REPLACE has run repeatedly, so change it to INSERT … ON DUPLICATE KEY UPDATE, and wait " +
+				"for a minute after the last one. Then, " + f.Next
+		}
 		all = append(all, f)
 	}
 	return all

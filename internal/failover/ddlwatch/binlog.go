@@ -230,7 +230,14 @@ func (r *reading) note(ctx context.Context, tx *scan.Transaction, ddl *step) err
 		since := slices.MinFunc([]time.Time{tx.Time, at}, time.Time.Compare) // a session can set any timestamp
 		t = ddl.move(t, at)
 		for _, s := range now.Managed() {
-			if ddl.why != "" && s.Name != source.Name {
+			if ddl.why == "" || s.Name == source.Name {
+				continue
+			}
+			recurs := false
+			if len(ddl.replaced) > 0 {
+				t, recurs = t.Recur(ddl.covers(s.UUID), at.Add(recurTime))
+			}
+			if !recurs {
 				t = t.Suspect(distrust.Record{
 					Reason: distrust.OwnValues, UUID: s.UUID, Server: s.Name, Scope: ddl.suspect, Since: since,
 					Origin: tx.GTID.String() + " " + s.UUID,

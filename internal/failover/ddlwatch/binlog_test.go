@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,8 @@ import (
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/wire"
@@ -199,6 +202,51 @@ func TestReplaces(t *testing.T) {
 			t.Errorf("%d queries after new DDL: %v", s.queries, err)
 		}
 	})
+}
+
+// TestReplaceDuringCheck: neither a comparison nor a rebuild ends the doubt if a REPLACE has run meanwhile, also under
+// another leader. The second one comes within recurTime of the first, and does not change the table.
+func TestReplaceDuringCheck(t *testing.T) {
+	for name, end := range map[string]func(s *site, began time.Time) error{
+		"comparison": func(s *site, began time.Time) error {
+			return s.Fleet.Store.RecordComparison(s.Context(), roster.Result{
+				Source: historytest.SourceUUID, Replica: replicaUUID, Began: began, Counts: roster.Counts{Full: true},
+			}, time.Now())
+		},
+		"rebuild": func(s *site, began time.Time) error {
+			return s.Fleet.Store.ChangeWrong(s.Context(),
+				func(_ *roster.Roster, t distrust.Table, now time.Time) distrust.Table {
+					return t.Rebuilt(replicaUUID, distrust.Copying{Source: true, Began: began}, now)
+				})
+		},
+	} {
+		historytest.RunBubble(t, name, func(t *testing.T) {
+			s := newSite(t)
+			check := func(pause time.Duration, meanwhile, want string) distrust.Table {
+				t.Helper()
+				time.Sleep(pause)
+				began := time.Now()
+				time.Sleep(time.Second)
+				s.write(meanwhile)
+				s.lead()
+				if err := end(s, began); err != nil {
+					t.Fatal(err)
+				}
+				if got := s.lead(); got != want {
+					t.Errorf("%s after %v: got %q, want %q", meanwhile, pause, got, want)
+				}
+				return s.Fleet.Now().Wrong
+			}
+			check(0, "REPLACE c", "d.g")
+			first := check(time.Hour, "REPLACE c", "d.g")
+			if second := check(time.Second, "REPLACE c", "d.g"); !reflect.DeepEqual(first.Records, second.Records) {
+				t.Errorf("%+v has become %+v", first.Records, second.Records)
+			}
+			check(recurTime, "ROWS c", "")
+			check(0, "REPLACE c", "d.g")
+			check(time.Second, "ROWS c", "")
+		})
+	}
 }
 
 // TestNewLeader: each leader continues where the last one has stored its position, so it repeats no rename.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -54,8 +55,17 @@ func (r *reading) judgeNumbered(ctx context.Context, s *step) error {
 	return nil
 }
 
+// recurTime is for how long one change of the settings covers the repetitions of a REPLACE. A comparison must begin
+// after that time, so the advice of health.SuspectTables names it.
+const recurTime = time.Minute
+
+// covers returns a test for the records of a server that already have the suspect tables of a step.
+func (s *step) covers(uuid string) func(distrust.Record) bool {
+	return func(x distrust.Record) bool { return follows(x) && x.IsOf(uuid) && x.Covers(s.suspect) }
+}
+
 // judgeReplaced makes the children of the replaced tables of a step suspect. An application may repeat its REPLACE
-// all day, so the step changes nothing while they are suspect at each replica.
+// all day, so the step changes nothing while the record of each replica expects that.
 func (r *reading) judgeReplaced(ctx context.Context, s *step, source mysqlctl.Server) error {
 	if len(s.replaced) == 0 {
 		return nil
@@ -82,8 +92,8 @@ func (r *reading) judgeReplaced(ctx context.Context, s *step, source mysqlctl.Se
 	}
 	now := r.Fleet.Now()
 	for _, replica := range now.Managed() {
-		covers := func(x distrust.Record) bool { return follows(x) && x.Covers(s.suspect) }
-		if replica.Name != source.Name && !slices.ContainsFunc(now.Wrong.Open(replica.UUID), covers) {
+		expects := func(x distrust.Record) bool { return s.covers(replica.UUID)(x) && x.Recurs.After(time.Now()) }
+		if replica.Name != source.Name && !slices.ContainsFunc(now.Wrong.Records, expects) {
 			s.why = "has replaced a parent row, whose children MySQL 9.7 keeps only at the source"
 		}
 	}

@@ -27,6 +27,7 @@ func (r *Roster) suspects(uuid string) []distrust.Record {
 func (c Result) right(x distrust.Record) distrust.Scope {
 	equal, seen := c.Settled[x.ID]
 	switch {
+	case x.Recurs.After(c.Began): // a table may have gone wrong after it was compared
 	case c.Passed() && (seen || !x.Found.IsZero() && x.Found.Before(c.Began)):
 		return distrust.Scope{Tables: x.Tables, More: true}
 	case seen:

@@ -69,7 +69,7 @@ func (t Table) SuspectReplicas(r Record, servers map[string]string, now time.Tim
 // Rebuilt returns the table after a copy has arrived. It leaves the reasons with a key to their keys.
 func (t Table) Rebuilt(uuid string, c Copying, now time.Time) Table {
 	t = t.End(func(r Record) bool {
-		return r.IsOf(uuid) && !r.Reason.is(ownKey|verified) && r.Found.Before(c.Began)
+		return r.IsOf(uuid) && !r.Reason.is(ownKey|verified) && r.Found.Before(c.Began) && !r.Recurs.After(c.Began)
 	}, now)
 	doubts := t.Doubting(Copy{UUID: c.Donor, Source: c.Source, From: c.Began, To: c.Began})
 	t = t.Prove(uuid, now, func(r Record) bool {

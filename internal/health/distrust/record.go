@@ -29,6 +29,8 @@ type Record struct {
 	Since time.Time `json:"since,omitzero"`
 	Found time.Time `json:"found,omitzero"`
 	Until time.Time `json:"until,omitzero"`
+	// Recurs is until when the reason may have recurred without a new record. Earlier evidence does not end the record.
+	Recurs time.Time `json:"recurs,omitzero"`
 	// Sound says from when other servers, by their UUIDs, are known to have the source's rows of these tables.
 	Sound map[string]time.Time `json:"sound,omitempty"`
 	// Pending means that no fault is known. Such a record leaves no trace when it ends.

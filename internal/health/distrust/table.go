@@ -71,6 +71,16 @@ func (t Table) Suspect(r Record, now time.Time) Table {
 	return t.Add(r, now)
 }
 
+// Recur returns the table in which the first open record that matches has another Recurs, and whether there is one.
+func (t Table) Recur(matches func(Record) bool, until time.Time) (Table, bool) {
+	i := slices.IndexFunc(t.Records, func(r Record) bool { return r.Open() && matches(r) })
+	if i >= 0 {
+		t.Records = slices.Clone(t.Records)
+		t.Records[i].Recurs = until.UTC()
+	}
+	return t, i >= 0
+}
+
 // End returns the table in which the open records that match have ended.
 func (t Table) End(matches func(Record) bool, now time.Time) Table {
 	t.Records = slices.Clone(t.Records)

@@ -242,6 +242,9 @@ func replaceParent(t *testing.T, s *site) {
 	if text := s.stored(t, health.SuspectTables, true); !strings.Contains(text, "wrong rows in d.c, because") {
 		t.Errorf("got %s", text)
 	}
+	if out, err := s.node.Run("source", "switch", "r1"); err == nil || !strings.Contains(fmt.Sprint(out, err), "d.c") {
+		t.Fatalf("the switchover: %v\n%s", err, out)
+	}
 	t.Log(s.compare(t, 4, "r1").want(t, 4, "d.c: 2 rows", "id=1: only db1 has this row", "id=2: only db1").text)
 }
 
