@@ -1,6 +1,7 @@
 package mysqlctl
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -19,12 +20,7 @@ func (c Conn) Hidden(ctx context.Context, from binlog.Position, stored gtid.Set)
 		return gtid.GTID{}, err
 	}
 	for _, next := range files[first+1:] {
-		dump, err := c.again(ctx)
-		if err != nil {
-			return gtid.GTID{}, err
-		}
-		started, err := dump.StartedWith(ctx, next)
-		_ = dump.Close()
+		started, err := c.beganAtStart(ctx, next)
 		if err != nil {
 			return gtid.GTID{}, err
 		}
@@ -34,6 +30,49 @@ func (c Conn) Hidden(ctx context.Context, from binlog.Position, stored gtid.Set)
 		from = binlog.Position{File: next, Pos: binlog.MagicSize}
 	}
 	return gtid.GTID{}, nil
+}
+
+// HiddenAfter is Hidden without a position. own are the stored transactions that the server has written. It also
+// returns the position from which Hidden finds the same. It looks at each restart, because the first may be harmless.
+func (c Conn) HiddenAfter(ctx context.Context, own, stored gtid.Set) (g gtid.GTID, from binlog.Position, _ error) {
+	files, err := c.filesAfter(ctx, own, stored)
+	for i := 1; i < len(files) && err == nil && !g.Valid(); i++ {
+		from = binlog.Position{File: files[i-1], Pos: binlog.MagicSize}
+		var started bool
+		if started, err = c.beganAtStart(ctx, files[i]); started && err == nil {
+			g, err = c.unlisted(ctx, from, files[i], stored)
+		}
+	}
+	return g, from, err
+}
+
+// filesAfter returns the files that begin after all of own, up to the first one that begins after further stored
+// transactions. The recovery drops whole files, so one that has some of own hides nothing. A file without a readable
+// list ends the search, because a crash can tear it.
+func (c Conn) filesAfter(ctx context.Context, own, stored gtid.Set) ([]string, error) {
+	files, err := instance.Column(ctx, c, "SHOW BINARY LOGS")
+	first, end := len(files), len(files)
+	var later gtid.Set
+	for ; first > 0; first-- {
+		before, unread := c.loggedBefore(ctx, files[first-1])
+		if unread != nil || !before.ContainsSet(own) {
+			break
+		}
+		if before = before.Intersect(stored); !before.Equal(later) {
+			later, end = before, min(first+1, len(files))
+		}
+	}
+	return files[first:end], cmp.Or(err, ctx.Err())
+}
+
+// beganAtStart reports whether the server has begun a file at its start.
+func (c Conn) beganAtStart(ctx context.Context, file string) (bool, error) {
+	dump, err := c.again(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = dump.Close() }()
+	return dump.StartedWith(ctx, file)
 }
 
 // HasPurged reports whether the binlog of the server begins after a file.

@@ -81,6 +81,16 @@ func TestHidden(t *testing.T) {
 		}
 		check("after the restart", stored, want)
 		check("if kingbus has all", all, gtid.GTID{})
+		on(t, s, func(conn Conn) error {
+			got, at, err := conn.HiddenAfter(t.Context(), stored, stored)
+			if got.Valid() != (c.setBack && strings.Contains(c.sql, rotate)) { // the real crash follows a rotation
+				t.Errorf("%v without a position: got %v", c, got)
+			}
+			if got.Valid() {
+				from = at // the next check begins where a stored proof would
+			}
+			return err
+		})
 		must(t, inst, insert)
 		check("after a later commit", stored, want)
 	}

@@ -148,7 +148,7 @@ func (j *Rejoiner) AttachServer(
 			return err
 		}
 		stored := now().WithImported()
-		if err := RecordHidden(ctx, j.fleet, c, server, st); err != nil {
+		if err := recordHidden(ctx, j.fleet, c, server, st, asked); err != nil {
 			return err
 		}
 		if crashed, err := j.hasCrashed(ctx, c, server); err != nil || crashed {

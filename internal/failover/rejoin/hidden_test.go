@@ -56,3 +56,26 @@ func TestHiddenProof(t *testing.T) {
 	s.two.rows["SHOW BINARY LOGS"] = "file|binlog.000001"
 	check("after a restore", false, false)
 }
+
+// TestHiddenAfterPromotion: another tool has replaced the source, so kingbus has no position in its binlog.
+func TestHiddenAfterPromotion(t *testing.T) {
+	for name, tc := range map[string]struct {
+		stored, listed string
+		asked          bool
+		want           error
+	}{
+		"a former source":         {"0-2-4", "0-2-4", true, roster.ErrNeedsCopy},
+		"in a switchover":         {"0-2-4", "0-2-4", false, nil},
+		"never the source":        {"0-1-4", "0-1-4", true, nil},
+		"it has lost stored ones": {"0-2-5", "0-2-4", true, nil}, // another rule refuses that
+	} {
+		s := newSite(t)
+		s.hide()
+		s.must(s.fleet.Store.TakeOver(t.Context(), s.two.login))
+		s.status.Executed, s.two.rows["LIMIT 3"] = s.set(tc.stored), "a,b,c,d,e,f|,,Gtid_list,,,["+tc.listed+"]"
+		err := recordHidden(t.Context(), s.fleet, s.conn(), s.two.login, s.state(), tc.asked)
+		if !errors.Is(err, tc.want) || s.fleet.Now().Hidden(s.two.login.UUID).Exists() != (tc.want != nil) {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
