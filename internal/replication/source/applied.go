@@ -96,6 +96,8 @@ func (d difference) judgeApplied(h history.History, reused gtid.Set, sameAddress
 	before, err := gtid.ParsePosition(note)
 	a.noted = noted && wasSource && err == nil
 	suspect := (wasSource || history.Wrote(f.id(), h.Abandoned)) && !d.showsRestore(applied, before, a.noted)
+	// With a new address and a new server_id, the last source still shows the value that it had.
+	suspect = suspect || !wasSource && noted && note == applied.String() && !h.Abandoned.IsEmpty()
 	// A reset removes all domains from the binlog, so one domain that has survived rules it out.
 	survived := slices.ContainsFunc(common.Position().All(), func(g gtid.GTID) bool {
 		return f.executed.Contains(g) && g.GNO >= lastIn(applied, g).GNO

@@ -27,7 +27,8 @@ func TestRestoredOrReset(t *testing.T) {
 		"the advice was followed":       {applied: "0-7-1", logged: "0-7-1 0-7-2"},
 		"restored":                      {applied: "0-2-4,1-1-1", logged: "0-7-5"},
 		"restored to an earlier source": {applied: "0-1-2,1-1-1"},
-		"restored on another machine":   {applied: promoted, elsewhere: true},
+		"restored on another machine":   {applied: "0-1-2,1-1-1", elsewhere: true},
+		"reset and moved":               {applied: promoted, elsewhere: true, want: ask},
 		"restored with a logged load":   {applied: "0-2-4,1-1-1", logged: "0-7-1", want: ask},
 		"a replica with an idle domain": {applied: promoted, logged: "0-1-1 0-1-2 0-1-3"},
 		"reset before any commit":       {written: "|", applied: promoted, want: ask, link: KindReset},
@@ -84,9 +85,18 @@ func TestRestoredOrReset(t *testing.T) {
 // TestResetAtNewAddress: the source is changed to an unknown server, which has the stream's end only in gtid_slave_pos,
 // and would leave out its own transactions with lower numbers. These are commits after a reset, unless the server has
 // replicated since, as one without log_slave_updates does after the load of a dump.
+// The time of its first transaction is unknown if that has expired.
 func TestResetAtNewAddress(t *testing.T) {
 	const stored, written = "0-1-1 0-1-2 0-1-3", 1700001000
-	for name, logged := range map[string]uint32{"reset": written + 1000, "loaded before": written - 1000} {
+	for name, c := range map[string]struct {
+		logged  uint32
+		gtids   string
+		expired int // files
+	}{
+		"reset":         {written + 1000, "0-7-1 0-7-2", 0},
+		"loaded before": {written - 1000, "0-7-1 0-7-2", 0},
+		"expired":       {written - 1000, "0-1-1 | 0-7-2", 1},
+	} {
 		runBubble(t, name, func(t *testing.T) {
 			st := openStream(t)
 			files, state := mariaFiles("binlog", 1, written, binlog.ChecksumCRC32, stored)
@@ -96,11 +106,11 @@ func TestResetAtNewAddress(t *testing.T) {
 			if _, err := st.StartLink(t.Context(), src); err != nil {
 				t.Fatal(err)
 			}
-			files, state = mariaFiles("binlog", 7, logged, binlog.ChecksumCRC32, "0-7-1 0-7-2")
-			f := newFakeMaria(t, 7, state, files...)
+			files, state = mariaFiles("binlog", 7, c.logged, binlog.ChecksumCRC32, c.gtids)
+			f := newFakeMaria(t, 7, state, files[c.expired:]...)
 			f.answers["SELECT @@GLOBAL.gtid_slave_pos"] = "0-1-3"
 			p, _ := start(t, f.reading(st))
-			if logged < written {
+			if c.logged < written {
 				awaitStream(t, p, st, "the new source", func(s stream.Status) bool { return s.Source.ServerID == 7 })
 				return
 			}
