@@ -96,7 +96,9 @@ func (t *upstreamTalk) ask(ctx context.Context) error {
 	}
 	if grant, hidden := s.Hidden(instance.Channels); hidden {
 		t.mayNot("whether the source is a replica", grant)
-		if err := t.inferReplica(ctx, s); err != nil {
+		if !t.c.MariaDB() { // a link needs the same privilege, so somebody has revoked it
+			t.blind = true
+		} else if err := t.inferReplica(ctx, s); err != nil {
 			return err
 		}
 	}
@@ -109,14 +111,19 @@ func (t *upstreamTalk) ask(ctx context.Context) error {
 }
 
 // inferReplica recognizes a MariaDB replica by its variables, which need no privilege. A promoted replica keeps its
-// gtid_slave_pos, too, but is writable, and logs its own transactions.
+// gtid_slave_pos, too, but is writable, logs its own transactions, and runs no applier.
 func (t *upstreamTalk) inferReplica(ctx context.Context, s instance.State) error {
 	v, err := instance.Show(ctx, t.c, "SHOW GLOBAL VARIABLES WHERE Variable_name IN "+
 		"('gtid_slave_pos', 'gtid_binlog_pos', 'read_only')")
+	if err != nil {
+		return err
+	}
+	status, err := instance.Show(ctx, t.c, "SHOW GLOBAL STATUS LIKE 'Slaves_running'")
+	applies := cmp.Or(status["slaves_running"], "0") != "0"
 	applied, _ := gtid.ParsePosition(v["gtid_slave_pos"]) // a value that was cut off is no evidence
 	logged, _ := gtid.ParsePosition(v["gtid_binlog_pos"])
 	replicated := !logged.IsEmpty() && gtid.Progress{Applied: applied}.HasPosition(logged)
-	if !s.Grouped() && !applied.IsEmpty() && (replicated || closedBy(v) != "") {
+	if applies || !s.Grouped() && !applied.IsEmpty() && (replicated || closedBy(v) != "") {
 		t.unknown, t.blind = "the account may not see whether the source still replicates", true
 	}
 	return err

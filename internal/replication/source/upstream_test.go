@@ -286,8 +286,10 @@ func TestVouchWithoutPrivilege(t *testing.T) {
 		refused bool
 	}{
 		"member":              {mysql, group, true},
+		"revoked at MySQL":    {mysql, replies{"REPLICA STATUS": denied}, true},
 		"replica":             {maria, hidden("gtid_slave_pos,0-1-5\ngtid_binlog_pos,0-1-5\nread_only,OFF"), true},
 		"replica with writes": {maria, hidden("gtid_slave_pos,0-1-5\ngtid_binlog_pos,0-2-6\nread_only,ON"), true},
+		"writable replica":    {maria, replies{"ALL SLAVES": denied, "GLOBAL STATUS": "n,v\nSlaves_running,1"}, true},
 		"promoted replica":    {maria, hidden("gtid_slave_pos,0-1-5\ngtid_binlog_pos,0-2-6\nread_only,OFF"), false},
 		"restored primary":    {maria, hidden("gtid_slave_pos,0-1-5\ngtid_binlog_pos,\nread_only,OFF"), false},
 		"read-only primary":   {maria, hidden("gtid_slave_pos,\ngtid_binlog_pos,0-2-6\nread_only,ON"), false},
