@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -17,6 +18,8 @@ import (
 type Dir struct {
 	Path string
 	lock *os.File
+	// unwatch ends the process of Watch. It may be nil.
+	unwatch func()
 }
 
 // New creates a directory in parent that only this user can enter. Its name is the prefix and a number.
@@ -36,7 +39,7 @@ func New(parent, prefix string) (*Dir, error) {
 			if err != nil {
 				return nil, errors.Join(err, os.Remove(path))
 			}
-			return &Dir{path, f}, nil
+			return &Dir{Path: path, lock: f}, nil
 		}
 	}
 }
@@ -53,7 +56,7 @@ func Lock(path string) (*Dir, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &Dir{path, f}, nil
+	return &Dir{Path: path, lock: f}, nil
 }
 
 // Abandoned locks and returns the directories of New in parent that no process uses, and that this user may read.
@@ -87,6 +90,33 @@ func Sweep(parent, prefix string) error {
 	return failed
 }
 
+// watchScript waits for the end of its input, which the death of this process causes. It tries twice, because a dying
+// child may still create files. It ignores the signals with which a terminal or systemd ends the remaining processes.
+const watchScript = `trap '' HUP INT TERM; read line
+command -p rm -rf -- "$DIR" || { command -p sleep 5; command -p rm -rf -- "$DIR"; }`
+
+// Watch starts a process that removes the directory if this process dies before Remove or Leave. It knows only the
+// present path, so a renamed directory stays. Sweep remains necessary after a crash of the machine.
+func (d *Dir) Watch() error {
+	path, err := filepath.Abs(d.Path)
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command("/bin/sh", "-c", watchScript)
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = "/", []string{"DIR=" + path}, &syscall.SysProcAttr{Setsid: true}
+	if _, err = cmd.StdinPipe(); err == nil { // cmd keeps the pipe open until Wait
+		err = cmd.Start()
+	}
+	if err != nil {
+		return fmt.Errorf("start the process that removes %s after a kill: %w", path, err)
+	}
+	d.unwatch = func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait() // it reports the kill
+	}
+	return nil
+}
+
 // Remove removes the directory with all its files. It is idempotent, and d may be nil.
 func (d *Dir) Remove() error {
 	if d == nil || d.lock == nil {
@@ -99,6 +129,9 @@ func (d *Dir) Remove() error {
 // Leave unlocks the directory, and keeps its files. Remove then does nothing. d may be nil.
 func (d *Dir) Leave() {
 	if d != nil && d.lock != nil {
+		if d.unwatch != nil {
+			d.unwatch()
+		}
 		// Close alone does not unlock while a new child has a copy of the file descriptor.
 		_ = syscall.Flock(int(d.lock.Fd()), syscall.LOCK_UN)
 		_ = d.lock.Close() // nothing was written through it

@@ -148,6 +148,10 @@ func (s *site) interrupt(signal syscall.Signal) {
 		s.Fatal("the restore has succeeded")
 	}
 	wait.For(s, "the end of the scratch server", func() error { return wait.That(!s.serverRuns(), "it runs") })
+	wait.For(s, "the removal of the decrypted files", func() error {
+		left, _ := filepath.Glob(s.target() + "/kingbus-scratch-*")
+		return wait.That(len(left) == 0, "%v is left", left)
+	})
 	db, err := mysqltest.Launch(s.Context(), mysqltest.Options{
 		Flavour: s.flavour, Copy: &mysqltest.Instance{DataDir: s.target(), ServerID: 9},
 	})

@@ -23,7 +23,7 @@ const DirPrefix = "kingbus-scratch-"
 
 var dirName = regexp.MustCompile(`^` + DirPrefix + `\d+$`)
 
-// Dir is a temporary directory, which the next run removes if its process is killed.
+// Dir is a temporary directory, which also goes if its process is killed.
 type Dir = tempdir.Dir
 
 // NewDir creates a directory for the owner in parent, or in DefaultParent for "". It calls Sweep first.
@@ -39,7 +39,10 @@ func NewDir(parent string, o Owner) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a directory for the scratch server: %w", err)
 	}
-	if err = o.Take(d.Path); err == nil {
+	if err = d.Watch(); err == nil {
+		err = o.Take(d.Path)
+	}
+	if err == nil {
 		err = o.Enters(d.Path)
 	}
 	if err != nil {

@@ -142,18 +142,24 @@ func TestInherited(t *testing.T) {
 	}
 }
 
-// TestKilled kills a process whose Command is a wrapper script. The script's child must end, and the next
-// run must remove the directory.
+// TestKilled kills a process whose Command is a wrapper script. The script's child must end, and its
+// directory must go. The directories that the process has left or renamed must stay.
 func TestKilled(t *testing.T) {
 	const variable = "KINGBUS_TEST_SCRATCH_PARENT"
 	if parent := os.Getenv(variable); parent != "" {
+		_, left := testDir(t, parent+"/kept")
+		_, renamed := testDir(t, parent+"/kept")
+		left.Leave()
+		must(t, os.Rename(renamed.Path, parent+"/kept/renamed"))
 		o, d := testDir(t, parent)
 		args := []string{"-c", "mkfifo alive; (echo; exec sleep 100000) >alive & wait"}
 		must(t, Command{Path: "/bin/sh", Args: args, Owner: o, Writable: []string{d.Path}}.Run(t.Context()))
 		return
 	}
 	parent := mysqltest.OpenDir(t)
+	must(t, os.Mkdir(parent+"/kept", 0o755))
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestKilled$")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Env = append(os.Environ(), variable+"="+parent)
 	must(t, cmd.Start())
 	var found []string
@@ -167,13 +173,16 @@ func TestKilled(t *testing.T) {
 	defer alive.Close()
 	_, err = alive.Read(make([]byte, 1))
 	must(t, err)
-	must(t, cmd.Process.Signal(syscall.SIGKILL))
+	must(t, syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)) // the whole group, as `timeout` does
 	refused(t, cmd.Wait(), "killed")
 	_, err = io.ReadAll(alive) // ends with the last writer
 	must(t, err)
-	must(t, Sweep(parent))
-	if left, _ := os.ReadDir(parent); len(left) > 0 {
-		t.Errorf("left: %v", left)
+	wait.For(t, "the removal", func() error {
+		left, _ := filepath.Glob(parent + "/" + DirPrefix + "*")
+		return wait.That(len(left) == 0, "%v is left", left)
+	})
+	if kept, _ := os.ReadDir(parent + "/kept"); len(kept) != 2 {
+		t.Errorf("got %v, want two directories", kept)
 	}
 }
 
