@@ -185,12 +185,17 @@ func (r *Restorer) planFor(
 		return nil
 	}
 	g := Goal{History: r.Binlog.Status().Histories.Of(place.Position.File), r: r, place: place, skip: st.how.Skip}
-	doubts, _, err := g.unrepeatable(ctx, st.Executed, nil, nil)
+	var numbers numberings
+	doubts, _, err := g.unrepeatable(ctx, st.Executed, nil, nil, &numbers)
+	if err != nil {
+		return err
+	}
+	numbered, err := numbers.doubts(ctx, c)
 	if err != nil {
 		return err
 	}
 	replaces, err := g.doubtReplaces(ctx, c, st.Executed, children{})
-	doubts = append(doubts, replaces...)
+	doubts = slices.Concat(doubts, numbered, replaces)
 	p.Warnings = append(p.Warnings, doubts.Texts()...)
 	doubts, _ = doubts.Split()
 	p.Doubts = append(p.Doubts, doubts...)

@@ -67,7 +67,8 @@ func (g Goal) Replay(
 	if err != nil {
 		return nil, err
 	}
-	statements, xa, err := g.unrepeatable(ctx, st.Executed, hidden, fulltext)
+	var numbers numberings
+	statements, xa, err := g.unrepeatable(ctx, st.Executed, hidden, fulltext, &numbers)
 	if err == nil && xa && !st.maria {
 		err = c.ApplyInOrder(ctx)
 	}
@@ -105,16 +106,19 @@ func (g Goal) Replay(
 		grown, err = hidden.read(ctx, c)
 	}
 	if grown { // the replay has created some
-		statements, _, err = g.unrepeatable(ctx, backup, hidden, fulltext)
+		statements, _, err = g.unrepeatable(ctx, backup, hidden, fulltext, new(numberings))
 	}
-	var replaces Doubts
+	var numbered, replaces Doubts
+	if err == nil {
+		numbered, err = numbers.doubts(ctx, c)
+	}
 	if err == nil { // the replay may have added keys
 		replaces, err = g.doubtReplaces(ctx, c, backup, keys)
 	}
 	for i := range copies {
 		copies[i].Tables = withChildren(copies[i].Tables, keys)
 	}
-	doubts = slices.Concat(statements, replaces, copies, doubts)
+	doubts = slices.Concat(statements, numbered, replaces, copies, doubts)
 	if errors.Is(err, ErrApply) {
 		err = g.explainApply(ctx, st, err, doubts)
 	}

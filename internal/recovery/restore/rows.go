@@ -33,7 +33,7 @@ func (g Goal) ReplayRows(
 	if len(s.targeted) > 0 {
 		fulltext, err := fulltextTables(ctx, c)
 		if err == nil {
-			doubts, _, err = g.unrepeatable(ctx, backup, nil, fulltext)
+			doubts, _, err = g.unrepeatable(ctx, backup, nil, fulltext, new(numberings)) // DDL is of other tables
 		}
 		if err != nil {
 			return nil, err

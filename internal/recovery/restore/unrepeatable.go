@@ -35,16 +35,17 @@ type suspects []*suspect
 
 // unrepeatable returns the doubts about the statements after a backup that can store other rows in a replay. It
 // skips the parts of the archive whose lists show no such statement. Those have no XA transactions, so xa reports
-// whether the replay may prepare one.
+// whether the replay may prepare one. numbers gets the statements that only a server can judge.
 func (g Goal) unrepeatable(
 	ctx context.Context,
 	backup gtid.Set,
 	hidden implicits,
 	fulltext []lexer.TableName,
+	numbers *numberings,
 ) (doubts Doubts, xa bool, err error) {
 	var all suspects
 	words := fulltexts{tables: slices.Clone(fulltext)}
-	needs := func(f *scan.Frame) bool { return all.needs(f) || words.needs(f) }
+	needs := func(f *scan.Frame) bool { return all.needs(f) || words.needs(f) || numbers.needs(f) }
 	sieve := &scan.Sieve{Binlog: indexed{g.r.Binlog}, Needs: needs}
 	report := g.reporter(ctx)
 	err = g.eachLackingIn(ctx, sieve, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
@@ -58,6 +59,7 @@ func (g Goal) unrepeatable(
 			if e.Statement != nil && !e.Statement.Comment {
 				all.follow(e.Statement, tx.GTID, numbered, hidden)
 				words.follow(e.Statement, tx.GTID)
+				numbers.follow(e.Statement, tx.GTID)
 				numbered = false
 			}
 		})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/scan"
@@ -130,6 +131,47 @@ func TestTriggerForSeveralEvents(t *testing.T) {
 	} {
 		if got := hidden.of(&scan.Statement{Schema: "d", Text: text}); got.trigger != want {
 			t.Errorf("%s: got %+v", text, got)
+		}
+	}
+}
+
+// indexes is a server on which d.t has an index with this name, and no other table exists.
+type indexes string
+
+func (i indexes) Query(_ context.Context, sql string) (*wire.Result, error) {
+	res := &wire.Result{Columns: []wire.Column{{Name: "index_name"}}}
+	if strings.HasSuffix(sql, instance.Literal("t")) {
+		res.Rows = [][][]byte{{[]byte(i)}}
+	}
+	return res, nil
+}
+
+// TestNumberings: the result says whether d.t gets a doubt. The server has applied the statements.
+func TestNumberings(t *testing.T) {
+	const modify, primary = " MODIFY id INT AUTO_INCREMENT", " ADD PRIMARY KEY (u)"
+	for _, c := range []struct {
+		statements string
+		key        indexes
+		want       bool
+	}{
+		{"ALTER TABLE t" + modify, "id", true},
+		{"ALTER TABLE t" + modify, "PRIMARY", false},
+		{"ALTER TABLE u" + modify + "; RENAME TABLE u TO t", "id", true},
+		{"ALTER TABLE t" + modify + "; RENAME TABLE t TO x, u TO t", "id", false},
+		{"ALTER TABLE t" + modify + "; TRUNCATE t", "id", false},
+		{"ALTER TABLE t" + modify + "; ALTER TABLE t DROP PRIMARY KEY", "id", false},
+		{"ALTER TABLE t" + modify + "; ALTER TABLE t" + primary, "PRIMARY", true},
+		{"ALTER TABLE u" + modify + "," + primary + "; RENAME TABLE u TO t", "PRIMARY", true},
+		{"ALTER TABLE t" + primary + "; ALTER TABLE t" + modify, "id", false}, // a server before the replay
+		{"ALTER TABLE t AUTO_INCREMENT = 7", "id", false},
+	} {
+		var n numberings
+		for text := range strings.SplitSeq(c.statements, "; ") {
+			n.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{GNO: 1})
+		}
+		doubts, err := n.doubts(t.Context(), c.key)
+		if got := doubts.About(lexer.TableName{Schema: "d", Table: "t"}); err != nil || (len(got) > 0) != c.want {
+			t.Errorf("%s, with the index %s: got %v and %v", c.statements, c.key, got, err)
 		}
 	}
 }

@@ -66,11 +66,14 @@ func TestReplay(t *testing.T) {
 			write(`CREATE TABLE tokens (u CHAR(36) DEFAULT (CONCAT('', UUID()))); SET binlog_format = STATEMENT;
 				CREATE TRIGGER renew BEFORE UPDATE ON tokens FOR EACH ROW SET NEW.u = SYSDATE(6);
 				INSERT INTO tokens VALUES (''); UPDATE tokens SET u = ''`)
+			write(`CREATE TABLE keyless (id INT, KEY (id)); INSERT INTO keyless VALUES (NULL), (NULL);
+				ALTER TABLE keyless MODIFY id INT AUTO_INCREMENT`)
 			write("RENAME TABLE m2 TO kept; ALTER TABLE kept ENGINE = InnoDB; ALTER TABLE m ADD id SERIAL")
 			o := s.keepsStopped("memory")
 			rig.Wants(t, strings.Join(o.Warnings, "\n"), "`d`.`kept` may lack rows")
 			rig.Wants(t, fmt.Sprint(o.Doubts), "{statement `d`.`m`", o.Plan.Last.GTID+" numbers", "{memory `d`.`kept`")
 			rig.Wants(t, fmt.Sprint(o.Doubts), "a default that uses UUID()", "`d`.`renew` that uses SYSDATE()")
+			rig.Wants(t, fmt.Sprint(o.Doubts), "{statement `d`.`keyless`", "without a primary key")
 			s.wantMark("statement", "d.m", "{memory [d.kept]}")
 			write("UPDATE kept SET n = 5")
 			rig.Wants(t, s.refused(), "cannot apply a transaction", "the MEMORY table `d`.`kept`")
