@@ -51,6 +51,9 @@ type Audit struct {
 	Lacks []Lack
 	// Doubt says why an archive that does not record its end may have had more. It is usually "".
 	Doubt string
+	// Cold is the newest file with an object in a cold storage class, or "". It is no Lack, because an operator can
+	// make the object readable again.
+	Cold string
 }
 
 // First returns the first Lack of a kind.
@@ -176,12 +179,17 @@ func (a *Archive) auditHistories(ctx context.Context, r *Audit) error {
 type sizes struct {
 	seed   maphash.Seed
 	byHash map[uint64]int64
+	cold   string // the newest file with a cold object
 }
 
 // add does nothing if s is nil.
 func (s *sizes) add(o store.Object) {
-	if s != nil {
-		s.byHash[maphash.String(s.seed, o.Name)] = o.Size
+	if s == nil {
+		return
+	}
+	s.byHash[maphash.String(s.seed, o.Name)] = o.Size
+	if o.Cold && later(FileOf(o.Name), s.cold) {
+		s.cold = FileOf(o.Name)
 	}
 }
 

@@ -119,6 +119,7 @@ type part struct {
 	compression string
 	encryption  string
 	size        int64 // of the object
+	cold        bool
 }
 
 // FileOf returns the binlog file to which an object belongs, or "".

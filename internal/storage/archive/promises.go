@@ -36,6 +36,7 @@ func (r *Audit) compare(l listing) error {
 	if r.State.Copy != "" && !l.minimum {
 		r.lack(LacksOther, "cluster", "the object %s is missing", minimumObject(formats.ArchiveMinimum))
 	}
+	r.findCold(l)
 	r.compareOldest(l)
 	r.compareContents(l)
 	r.compareEnds(l)
@@ -61,6 +62,17 @@ func (r *Audit) hadState(l listing) bool {
 		slices.ContainsFunc(l.files, func(f File) bool {
 			return f.History > 0 || f.RecordsKeys() || !f.Unlogged.IsEmpty()
 		})
+}
+
+// findCold sets Cold. The parts of a whole file do not count, because nothing reads them.
+func (r *Audit) findCold(l listing) {
+	r.Cold = l.sizes.cold
+	for _, p := range l.parts {
+		needs := func(f File) bool { return f.Open && slices.Contains(f.Parts(), p.object) }
+		if p.cold && later(p.name, r.Cold) && slices.ContainsFunc(l.files, needs) {
+			r.Cold = p.name
+		}
+	}
 }
 
 // compareOldest finds old files that are gone, although retention has not announced that.

@@ -142,7 +142,7 @@ func (a *Archive) listParts(ctx context.Context, after string) (parts []part, er
 			return nil, fmt.Errorf("list the archive's parts: %w", err)
 		}
 		if p, ok := parsePart(o.Name); ok {
-			p.size = o.Size
+			p.size, p.cold = o.Size, o.Cold
 			parts = append(parts, p)
 		}
 	}

@@ -37,6 +37,8 @@ type Backup struct {
 	Manifest
 	// Missing names its objects that the store lacks, or has with another size.
 	Missing []string
+	// Cold means that one of its objects is in a cold storage class.
+	Cold bool
 	// Tests are those that have compared with this backup, oldest first. A corrupt result counts as a
 	// failed test, and Corrupt has its error.
 	Tests   []Result
@@ -244,6 +246,7 @@ func (r reading) backup(ctx context.Context, id string, d directory) (b Backup, 
 		return b, err
 	}
 	b.Missing = d.missing(b.Manifest)
+	b.Cold = slices.ContainsFunc(b.objects(), func(o Object) bool { return d[o.Name].Cold })
 	return b, nil
 }
 

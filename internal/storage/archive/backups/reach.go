@@ -20,7 +20,9 @@ type Binlog struct {
 	Head, Open []archive.File
 	// Unusable is the newest file that is before a gap or lacks its key, or "". A restore gets only
 	// later files.
-	Unusable  string
+	Unusable string
+	// Cold is archive.Audit.Cold.
+	Cold      string
 	Histories history.List
 	// Imports and Imported are as in stream.Status. Executed is, too, but may be empty if it is unknown.
 	Imports            stream.Imports
@@ -66,10 +68,11 @@ type Judged struct {
 
 // Inventory is a Listing whose backups were compared with the binlog.
 type Inventory struct {
-	// These three are for Replayable.
+	// These four are for Replayable.
 	writers []writer
 	needs   *Needs
 	stops   Stops
+	cold    string
 
 	failures []Failure
 
@@ -87,7 +90,7 @@ type Inventory struct {
 // Judge finds the moments that each backup restores. It reads nothing.
 func (l Listing) Judge(in Binlog) Inventory {
 	out := Inventory{Damaged: l.Damaged, Unfinished: l.Unfinished, writers: in.writers(), needs: in.Needs}
-	out.stops, out.failures = in.Stops, l.Failures
+	out.stops, out.cold, out.failures = in.Stops, in.Cold, l.Failures
 	l.Backups, out.Drifts = in.Mark(l.Backups)
 	first, end := in.ends()
 	before := l.beforeImports(in)

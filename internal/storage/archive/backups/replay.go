@@ -10,9 +10,13 @@ import (
 )
 
 // Replayable returns the inventory without the moments after an upgrade of the source, a Stop or a Change, that a
-// backup cannot replay. Retention ignores these limits, because other ways lead from such a backup to those moments.
+// backup cannot replay, and without those that need cold objects. Retention ignores these limits, because other ways
+// lead from such a backup to those moments.
 func (v Inventory) Replayable() Inventory {
 	v.Backups = slices.Clone(v.Backups)
+	for i := range v.Backups {
+		v.Backups[i].leaveOutCold(v.cold)
+	}
 	for _, w := range v.writers {
 		for i, b := range v.Backups {
 			replayed := w.last == "" || !(binlog.Position{File: b.Position.File}).After(binlog.Position{File: w.last})
@@ -47,6 +51,17 @@ func (v Inventory) Replayable() Inventory {
 		}
 	}
 	return v
+}
+
+// leaveOutCold removes the range of a backup that needs cold objects. file is Binlog.Cold.
+func (j *Judged) leaveOutCold(file string) {
+	switch {
+	case j.Cold && (j.Alone || !j.Range.From.IsZero()):
+		j.Range, j.Limit, j.Alone = Range{}, "it is in a cold storage class", false
+	case file != "" && !j.Range.From.IsZero() &&
+		!(binlog.Position{File: j.Position.File}).After(binlog.Position{File: file}):
+		j.Range, j.Limit, j.Alone = Range{}, "it needs binlog that is in a cold storage class, up to "+file, true
+	}
 }
 
 // end is limit for a time that may be too early. The moment of the backup itself needs no replay.

@@ -48,6 +48,8 @@ func TestReplayable(t *testing.T) {
 		}, "2-4 6-now"},
 		"an upgrade in the open file": {func(w *week) { w.writes("8.4.2", 9) }, "2-8"},
 		"back to the old version":     {func(w *week) { w.writes("8.4.2", 3); w.writes("8.0.40", 4) }, "2-2 4-now"},
+		"cold binlog":                 {func(w *week) { w.Cold = fileOf(6) }, "8-now"},
+		"cold backups":                {func(w *week) { w.on(2).Cold, w.on(4).Cold = true, true }, "6-now"},
 		"a tablespace":                {func(w *week) { w.looks([]int{8, 9}, NeedsOutside) }, "2-8"},
 		"a tablespace that is gone": {func(w *week) {
 			w.looks([]int{8, 9}, NeedsOutside)
@@ -88,6 +90,10 @@ func TestReplayable(t *testing.T) {
 		c.change(w)
 		plain := *w
 		plain.Needs, plain.Head = nil, slices.Clone(w.Head)
+		plain.Cold, plain.Backups = "", slices.Clone(w.Backups)
+		for i := range plain.Backups {
+			plain.Backups[i].Cold = false
+		}
 		plain.writes("", 1)
 		_, before, _ := strings.Cut(plain.String(), " | ")
 		got, removed, _ := strings.Cut(w.String(), " | ")

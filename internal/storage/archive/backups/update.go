@@ -48,7 +48,7 @@ func (s *Store) Update(ctx context.Context, last Listing) (Listing, error) {
 	for i, b := range l.Backups {
 		was, _ := last.Find(b.ID)
 		if b.ID == from {
-			l.Backups[i].Missing = was.Missing
+			l.Backups[i].Missing, l.Backups[i].Cold = was.Missing, was.Cold
 		} else if !slices.Equal(b.Missing, was.Missing) {
 			return s.List(ctx)
 		}

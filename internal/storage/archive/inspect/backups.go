@@ -64,7 +64,7 @@ func Backups(ctx context.Context, a *archive.Archive, now time.Time) (v backups.
 		}
 	}
 	in.Head, in.Open = a.Split()
-	in.Unusable = Unusable(Gaps(files, nil), locked, audit.Lacks)
+	in.Unusable, in.Cold = Unusable(Gaps(files, nil), locked, audit.Lacks), audit.Cold
 	v = l.Judge(in)
 	v.Overdue = state.BackupOverdue
 	if audit.NoState != nil {

@@ -56,6 +56,8 @@ type Object struct {
 	Name    string // without the prefix of the store
 	Size    int64
 	Written time.Time // by the clock of the store
+	// Cold means that its storage class cannot be read at once. Get still works while a temporary copy exists.
+	Cold bool
 }
 
 var (

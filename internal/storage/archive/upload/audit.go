@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/inspect"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/internal/storage/stream"
 )
@@ -57,25 +58,23 @@ type Incomplete struct {
 	Last string `json:"last"`
 }
 
-// leaveOutLacking limits the restorable time to the files after the last one without contents.
-func (s *Status) leaveOutLacking(lacks []archive.Lack, head, open []archive.File, files stream.Files) {
-	if len(lacks) == 0 {
+// leaveOutLacking limits the restorable time to the files after the last one whose contents are lost or cold.
+func (s *Status) leaveOutLacking(found archive.Audit, head, open []archive.File, files stream.Files) {
+	if n := len(found.Lacks); n > 0 {
+		s.Incomplete = &Incomplete{n, found.Lacks[n-1].Text}
+	}
+	unusable := inspect.Unusable(nil, found.Cold, found.Lacks)
+	if unusable == "" {
 		return
 	}
-	s.Incomplete = &Incomplete{len(lacks), lacks[len(lacks)-1].Text}
-	for _, l := range slices.Backward(lacks) {
-		if l.Kind != archive.LacksContents {
-			continue
-		}
-		lost := binlog.Position{File: l.File}
-		follows := func(f archive.File) bool { return binlog.Position{File: f.Name}.After(lost) }
-		for _, archived := range [][]archive.File{head, open} {
-			if i := slices.IndexFunc(archived, follows); i >= 0 {
-				s.Oldest = latest(s.Oldest, created(archived[i], files))
-				return
-			}
-		}
-		s.Oldest, s.Newest = time.Time{}, time.Time{}
-		return
+	follows := func(f archive.File) bool {
+		return binlog.Position{File: f.Name}.After(binlog.Position{File: unusable})
 	}
+	for _, archived := range [][]archive.File{head, open} {
+		if i := slices.IndexFunc(archived, follows); i >= 0 {
+			s.Oldest = latest(s.Oldest, created(archived[i], files))
+			return
+		}
+	}
+	s.Oldest, s.Newest = time.Time{}, time.Time{}
 }

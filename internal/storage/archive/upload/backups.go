@@ -129,7 +129,7 @@ func (u *Uploader) inventory(st stream.Status, ids []string) (backups.Inventory,
 		in.Head, in.Open = u.Archive.Split()
 		all, recent := u.summarize(in.Head, in.Open, st.Files, ids)
 		in.Unusable = inspect.Unusable(u.gaps(recent, st.Files), all.locked.Newest, u.Archive.Audited().Lacks)
-		in.Open = slices.Clone(in.Open)
+		in.Cold, in.Open = u.Archive.Audited().Cold, slices.Clone(in.Open)
 		for i, f := range in.Open { // no range begins before the first file
 			in.Open[i].Created = created(f, st.Files)
 		}

@@ -122,3 +122,42 @@ func TestColdObjects(t *testing.T) {
 		})
 	}
 }
+
+// frozen is a store that lists some objects as cold.
+type frozen struct {
+	store.Store
+	names []string
+}
+
+func (f frozen) List(ctx context.Context, prefix, after string) iter.Seq2[store.Object, error] {
+	return func(yield func(store.Object, error) bool) {
+		for o, err := range f.Store.List(ctx, prefix, after) {
+			o.Cold = slices.Contains(f.names, o.Name)
+			if !yield(o, err) {
+				return
+			}
+		}
+	}
+}
+
+// TestColdIsNotRestorable: the range begins after the last cold file, and the archive is still complete.
+func TestColdIsNotRestorable(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		s, in := newSource(t), newStore(t)
+		for range 3 {
+			s.file(5)
+		}
+		n := s.node("n1", archive.Config{Store: in})
+		n.await(t)
+		n.kill()
+		files := n.Archive.Files()
+		n = s.node("n2", archive.Config{Store: frozen{in, []string{files[0].Object}}})
+		n.awaitStatus("a later beginning", func(st Status) bool {
+			return st.Incomplete == nil && st.Oldest.Equal(files[1].Created)
+		})
+		found, err := archive.New(archive.Config{Store: frozen{in, files[2].Parts()}}).Audit(t.Context())
+		if err != nil || found.Cold != files[2].Name {
+			t.Errorf("with cold parts: got %q and %v", found.Cold, err)
+		}
+	})
+}

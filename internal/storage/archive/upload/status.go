@@ -116,7 +116,7 @@ func (u *Uploader) Status() Status {
 	out.Settings = u.settingsState(settings)
 	u.addProgress(&out, st, recent, lastReceived(now, st))
 	out.leaveOutLocked(all, st.Files)
-	out.leaveOutLacking(u.Archive.Audited().Lacks, head, open, st.Files)
+	out.leaveOutLacking(u.Archive.Audited(), head, open, st.Files)
 	out.addProblem(u.problems)
 	stored, listed := u.inventory(st, readingKeys(keys, nodes))
 	out.Backups = u.former.Backups

@@ -71,3 +71,27 @@ func TestKeepsVersions(t *testing.T) {
 		}
 	}
 }
+
+// TestColdClasses: GLACIER_IR and the classes of Google Cloud Storage can be read at once.
+func TestColdClasses(t *testing.T) {
+	for class, want := range map[string]bool{
+		"": false, "STANDARD": false, "GLACIER_IR": false, "ARCHIVE": false, "GLACIER": true, "DEEP_ARCHIVE": true,
+	} {
+		f, s := startFake(t)
+		f.set(func(w http.ResponseWriter, _ *http.Request) bool {
+			_, _ = fmt.Fprintf(w, "<ListBucketResult><Contents><Key>some/prefix/a</Key>"+
+				"<StorageClass>%s</StorageClass></Contents></ListBucketResult>", class)
+			return true
+		})
+		var got []bool
+		for o, err := range s.List(t.Context(), "", "") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, o.Cold)
+		}
+		if len(got) != 1 || got[0] != want {
+			t.Errorf("%q: got %v, want %t", class, got, want)
+		}
+	}
+}

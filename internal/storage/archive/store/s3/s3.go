@@ -506,6 +506,8 @@ func (b *bucket) List(ctx context.Context, prefix, after string) iter.Seq2[store
 					continue
 				}
 				found := store.Object{Name: name, Size: aws.ToInt64(o.Size), Written: aws.ToTime(o.LastModified)}
+				found.Cold = o.StorageClass == types.ObjectStorageClassGlacier ||
+					o.StorageClass == types.ObjectStorageClassDeepArchive
 				if !yield(found, nil) {
 					return
 				}
