@@ -3,6 +3,9 @@ package snapshot
 import (
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
+	"strings"
 
 	"kingbus/test/kit/rig"
 )
@@ -43,11 +46,28 @@ func (s *site) refusesOtherTransactions() {
 	refusal := fmt.Sprint("other changes under the GTID ", reused)
 	s.leaves(s.snapshot(s.replica), 1, refusal, flag, latest)
 
-	s.query(s.replica, "FLUSH BINARY LOGS") // the last file has no transaction
+	if !s.flavour.MariaDB() { // the test server replicates again, so its last transactions fit
+		s.query(s.source, strings.Repeat("UPDATE d.f SET v = CONCAT(v, 'd') WHERE id = 1; ", 9))
+		s.query(s.replica, "START REPLICA")
+		s.awaitReplica()
+		s.query(s.replica, "STOP REPLICA")
+		s.doubtsWithoutBinlog()
+	}
+	s.query(s.replica, strings.Repeat("FLUSH LOCAL BINARY LOGS; ", 3)) // the last files have no transaction
 	clone := s.snapshot(s.replica)
 	files := s.stateOf(clone)
 	rig.Wants(s.T, s.run(1, "backup", "create", "--from-dir", clone), refusal, "the last copy")
 	if !maps.Equal(files, s.stateOf(clone)) {
 		s.Error("the refused backup has changed the clone")
 	}
+}
+
+// doubtsWithoutBinlog restores a snapshot of the source that cannot be compared with the archive.
+func (s *site) doubtsWithoutBinlog() {
+	s.awaitArchive()
+	clone := s.snapshot(s.source)
+	logs, err := s.source.BinlogFiles(s.Context())
+	s.must(err)
+	s.must(os.Remove(filepath.Join(clone, strings.TrimRight(logs[0].Name, "0123456789")+"index")))
+	rig.Wants(s.T, s.run(9, "restore", "into", clone, "--in-place", "--to=latest"), "lacks its binlog files")
 }

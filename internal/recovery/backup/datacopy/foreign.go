@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/recovery/restore"
+	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
@@ -67,23 +69,43 @@ func (p *imprint) time() string {
 	return at.UTC().Format(time.RFC3339Nano)
 }
 
-// lastLogged returns the last transactions with changes in the binlog of a copy, the newest first. A file that cannot
-// be read, such as an encrypted one, has none: the recovery decides about it.
+// lastLogged returns the last transactions with changes in the binlog of a copy, the newest first. It reads back to
+// the first file that has any. The last ones that the server has committed itself follow, because a test server may
+// have replicated again after them. A file that cannot be read, such as an encrypted one, has none: the recovery
+// decides about it.
 func (c *Copy) lastLogged(ctx context.Context, f Files) (last []loggedTransaction) {
 	const most = 8 // the very last one may be the same statement by chance
-	for _, name := range slices.Backward(f.LastFiles(2)) {
-		if log, err := OpenLogs(ctx, c.FromDir, []string{name}, c.Progress); err == nil {
-			_ = eachLogged(ctx, log, func(t loggedTransaction) {
-				if t.imprint.first != 0 && !t.GTID.IsZero() {
-					last = slices.Insert(last[:min(len(last), most-1)], 0, t)
-				}
-			})
+	var own []loggedTransaction
+	for _, name := range slices.Backward(f.binlogFiles) {
+		log, err := OpenLogs(ctx, c.FromDir, []string{name}, c.Progress)
+		if err != nil {
+			continue
 		}
+		server := log.Brief().Source.ServerID
+		_ = eachLogged(ctx, log, func(t loggedTransaction) {
+			if t.imprint.first == 0 || t.GTID.IsZero() {
+				return
+			}
+			if len(last) == most && last[most-1].ServerID == server {
+				own = slices.Insert(own[:min(len(own), most-1)], 0, last[most-1])
+			}
+			last = slices.Insert(last[:min(len(last), most-1)], 0, t)
+		})
 		if len(last) > 0 {
 			break
 		}
 	}
-	return last
+	return append(last, own...)
+}
+
+// doubtUnlogged gives a doubt to a snapshot without binlog files if its server has committed some of its transactions
+// itself. Nothing shows whether those are the ones that the archive has.
+func (c *Copy) doubtUnlogged(has gtid.Set) error {
+	if !c.snapshot || !c.unlogged || c.UUID == "" || !history.Wrote(c.UUID, has) {
+		return nil
+	}
+	return c.doubt("the snapshot lacks its binlog files, so it is unknown whether it is of a test server that has " +
+		"given the source's GTIDs to other transactions. Use a snapshot with these files, or one of a replica")
 }
 
 // AwaitLast waits until the archive can be compared with c.last. After a wait in vain, the recovery decides, because

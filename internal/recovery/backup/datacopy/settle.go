@@ -34,6 +34,9 @@ func (c *Copy) Settle(ctx context.Context, s *scratch.Server) error {
 		set, err = c.examine(ctx, conn)
 		return err
 	})
+	if err == nil {
+		err = c.doubtUnlogged(set)
+	}
 	if err != nil {
 		return err
 	}
