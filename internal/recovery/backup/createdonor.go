@@ -38,6 +38,8 @@ type donor struct {
 	started int64     // the mysqlctl.Conn.StartTime
 	// followed is the source that the archive names.
 	followed stream.Source
+	// isSource means that noteRole has found it to be the source.
+	isSource bool
 	// differs and unproven are the results of doubtsOf. lacks describes its missing objects, or is "".
 	differs, unproven, lacks string
 	// intended is that of the table of reasons.

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
+	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
 )
 
@@ -26,27 +29,55 @@ func (c *creation) noteRole(ctx context.Context, a *archived.Archive, d *donor, 
 		managed, _ := a.Managed(ctx) // an archive without a key does not have them, so the doubt stays
 		role = d.role(followed, managed)
 	}
-	if role == backups.RoleForeign {
-		c.copy.Manifest.Doubt = d.Name + " is not the source, is not managed, and has no replication channel. So it " +
-			"may be a staging server, whose backups belong into another archive"
+	why := " is not the source, is not managed, and does not replicate"
+	listed := slices.ContainsFunc(state.Servers, func(s archive.Server) bool { return s.Address == d.Address() })
+	if role == backups.RoleSource && !listed && !d.state.MariaDB() {
+		switch err := c.awaitOwn(ctx, d, a.Status().Executed); {
+		case errors.Is(err, mysqlctl.ErrLags):
+			role, why = backups.RoleForeign, " has the server_uuid of the source, but lacks its last transactions"
+		case err != nil:
+			return err
+		}
 	}
+	if role == backups.RoleForeign {
+		c.copy.Manifest.Doubt = d.Name + why + ". So it may be a staging server, whose backups belong into another " +
+			"archive"
+	}
+	d.isSource = role == backups.RoleSource
 	if state.Format >= formats.Drifts {
 		c.copy.Manifest.Server.Role = role
 	}
 	return nil
 }
 
-// role returns what a donor is to a cluster. A MariaDB has no UUID, and a copied my.cnf gives it the server_id of
-// another server. So its place counts, too.
+// awaitOwn returns mysqlctl.ErrLags if a MySQL lacks the last archived transaction with its own UUID. A copy of the
+// source's volume has that UUID, but falls behind. The source itself may only have been asked before that commit.
+func (c *creation) awaitOwn(ctx context.Context, d *donor, archived gtid.Set) error {
+	const commitTime = 5 * time.Second
+	var last gtid.Set
+	for _, sid := range archived.SIDs() {
+		if history.Writes(d.state.UUID, sid) {
+			last.Add(archived.Last(sid))
+		}
+	}
+	if d.state.Executed.ContainsSet(last) {
+		return nil
+	}
+	return mysqlctl.Patiently(c.Dialer).On(ctx, d.Server, func(conn mysqlctl.Conn) error {
+		return conn.Await(ctx, last, commitTime)
+	})
+}
+
+// role returns what a donor is to a cluster. A copied volume gives a server the identity and the channel of another
+// one, and so does a copied my.cnf for the server_id of a MariaDB. So its place counts, too, and a channel counts only
+// while it is connected, or while the server is read-only.
 func (d *donor) role(followed stream.Source, managed []mysqlctl.Server) backups.Role {
 	st, node := d.state, source.NodeFollowed(followed)
-	same := func(s mysqlctl.Server) bool {
-		return s.UUID == st.UUID && (!st.MariaDB() || s.Address() == d.Address())
-	}
+	same := func(s mysqlctl.Server) bool { return s.UUID == st.UUID && s.Address() == d.Address() }
 	switch {
 	case st.UUID == mysqlctl.UUIDOf(followed) && !node.Differs(source.NodeOf(st.Variables)):
 		return backups.RoleSource
-	case st.Channel != nil, slices.ContainsFunc(managed, same),
+	case st.Channel.Connected(), st.Channel != nil && st.ReadOnly, slices.ContainsFunc(managed, same),
 		st.Grouped() && (node.Cluster == "" || node.Cluster == st.Member.Cluster):
 		return backups.RoleReplica
 	}

@@ -22,17 +22,21 @@ func TestRole(t *testing.T) {
 	}
 	for _, maria := range []bool{false, true} {
 		db1, replica, galera := server("1", "db1", maria), server("3", "r3", maria), server("4", "g4", maria)
-		replica.state.Channel = instance.Channel{"Source_Host": "k1"}
+		replica.state.Channel = instance.Channel{"Replica_IO_Running": "Yes"}
+		stopped, cloned := server("6", "r6", maria), server("2", "staging", maria)
+		stopped.state.Channel, stopped.state.ReadOnly = instance.Channel{"Replica_IO_Running": "No"}, true
+		cloned.state.Channel = instance.Channel{"Replica_IO_Running": "Connecting"}
 		galera.state.Variables["wsrep_on"] = "ON"
 		followed := stream.Source{UUID: "1", ServerID: 1, Version: db1.state.Version}
 		want := map[*donor]backups.Role{
 			db1: backups.RoleSource, replica: backups.RoleReplica, galera: backups.RoleReplica,
 			server("2", "r2", maria): backups.RoleReplica, server("5", "staging", maria): backups.RoleForeign,
+			stopped: backups.RoleReplica, cloned: backups.RoleForeign,
+			server("2", "staging", maria): backups.RoleForeign,
 		}
 		if maria { // staging has a copy of a my.cnf
 			followed.Variables = map[string]string{stream.NotePrefix + "node": source.NodeOf(db1.state.Variables).ID}
 			want[server("1", "staging", maria)] = backups.RoleForeign
-			want[server("2", "staging", maria)] = backups.RoleForeign
 		}
 		for d, role := range want {
 			if got := d.role(followed, []mysqlctl.Server{db1.Server, server("2", "r2", maria).Server}); got != role {

@@ -23,7 +23,7 @@ func (m *MadeElsewhere) Error() string {
 // awaitDonor returns the server that this machine copies.
 func (c *creation) awaitDonor(ctx context.Context) (*donor, error) {
 	d, err := c.chooseInTurn(ctx)
-	if err == nil && d.role(d.followed, nil) != backups.RoleSource {
+	if err == nil && !d.isSource {
 		err = c.refuse(c.copy.Manifest.Doubt)
 	}
 	return d, err

@@ -12,13 +12,15 @@ import (
 )
 
 // TestOutsideUndo: the copy of a stopped server counts only with the undo tablespace that is outside of the original.
-// It does not count with a corrupt index.
+// It does not count with a corrupt index. A server on an earlier copy, with the same UUID, is not the source.
 func TestOutsideUndo(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
 	s, outside := newSite(t, mysqltest.MySQL84, "file://"+t.TempDir()), mysqltest.OpenDir(t)
 	undo := filepath.Join(outside, "more.ibu")
 	s.must(s.source.Stop())
+	s.must(os.CopyFS(s.target(), os.DirFS(s.source.DataDir)))
+	staging := s.start("staging", s.target())
 	s.source.SetArgs("--innodb-directories=" + outside)
 	s.must(s.source.Start(s.Context()))
 	rig.AwaitValue(t, s.source, "SELECT @@read_only", "0")
@@ -26,6 +28,9 @@ func TestOutsideUndo(t *testing.T) {
 	s.query(s.source, "CREATE TABLE d.indexed (id INT PRIMARY KEY, v CHAR(9), KEY (v)); "+
 		"INSERT INTO d.indexed VALUES (1, 'a')")
 	s.awaitArchive()
+	rig.Wants(t, s.run(1, nil, append([]string{"backup", "create", "--from", staging.Addr()}, s.login...)...),
+		"lacks its last transactions", "--despite backup")
+	s.must(staging.Close())
 	s.must(s.source.Stop())
 	owner, err := scratch.FindOwner("", "")
 	s.must(err)
