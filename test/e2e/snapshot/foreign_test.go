@@ -64,6 +64,7 @@ func (s *site) refusesOtherTransactions() {
 
 // doubtsWithoutBinlog restores a snapshot of the source that cannot be compared with the archive.
 func (s *site) doubtsWithoutBinlog() {
+	s.query(s.source, "FLUSH LOCAL BINARY LOGS") // InnoDB gets all GTIDs, so that they have no gap
 	s.awaitArchive()
 	clone := s.snapshot(s.source)
 	logs, err := s.source.BinlogFiles(s.Context())
