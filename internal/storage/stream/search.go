@@ -285,23 +285,19 @@ func (q *search) event(data []byte) (done bool, err error) {
 		return true, err
 	}
 	q.rest = uint64(h.Length)
+	checksum, _ := q.tracker.Checksum()
 	switch {
 	case h.Type.IsGTID():
-		checksum, _ := q.tracker.Checksum()
 		g, err := binlog.ParseGTID(data, checksum)
 		if err != nil {
 			return true, err
 		}
-		q.open = foundTransaction{gtid: g.GTID, time: time.UnixMicro(int64(g.ImmediateCommitTime))}
-		if g.ImmediateCommitTime == 0 {
-			q.open.time = time.Unix(int64(h.Timestamp), 0)
-		}
+		q.open = foundTransaction{gtid: g.GTID}
 		if g.OriginalCommitTime != 0 && g.OriginalCommitTime != g.ImmediateCommitTime {
 			q.open.original = time.UnixMicro(int64(g.OriginalCommitTime))
 		}
 	case h.Type == binlog.TypeMariaGTIDList && len(data) == int(h.Length):
-		sum, _ := q.tracker.Checksum()
-		set, err := binlog.ParsePreviousGTIDs(data, sum)
+		set, err := binlog.ParsePreviousGTIDs(data, checksum)
 		if err != nil {
 			return true, err
 		}
@@ -309,11 +305,14 @@ func (q *search) event(data []byte) (done bool, err error) {
 		q.place.Unknown = false
 		return false, nil
 	case h.Type == binlog.TypeMariaGTID:
-		q.open = foundTransaction{gtid: q.tracker.GTID(), time: time.Unix(int64(h.Timestamp), 0)}
+		q.open = foundTransaction{gtid: q.tracker.GTID()}
 	case q.effect.Began && h.Type != binlog.TypeTransactionContext: // the GTID event follows
-		q.open = foundTransaction{time: time.Unix(int64(h.Timestamp), 0)}
+		q.open = foundTransaction{}
 	default:
 		return false, nil
+	}
+	if q.open.time, err = binlog.CommitTime(h, data, checksum); err != nil {
+		return true, err
 	}
 	if done = q.stop != nil && q.stop(q.open); done {
 		q.place.Next = Following{q.open.gtid, q.open.original}
