@@ -38,6 +38,17 @@ type serverFile struct {
 	named   bool   // the ROTATE with the name of the file has arrived
 	rest    uint32 // bytes of the present event
 	ended   bool
+	rotate  []byte // the ROTATE that has ended the file
+	err     error  // has ended the dump
+}
+
+// Continue implements series.Continuer.
+func (f *serverFile) Continue(name string) bool {
+	if _, err := f.Read(make([]byte, 1)); !errors.Is(err, io.EOF) || !bytes.Contains(f.rotate, []byte(name)) {
+		return false
+	}
+	f.resumed, f.ended, f.rotate = false, false, nil
+	return true
 }
 
 func (f *serverFile) Close() error {
@@ -50,7 +61,10 @@ func (f *serverFile) Read(p []byte) (n int, err error) {
 		if f.ended {
 			return 0, io.EOF
 		}
-		err = f.next()
+		if f.err == nil {
+			f.err = f.next()
+		}
+		err = f.err
 	}
 	if err == nil {
 		n, err = io.ReadFull(f.conn, p[:min(len(p), int(f.rest))])
@@ -86,7 +100,10 @@ func (f *serverFile) next() error {
 	case err != nil:
 		return err
 	case h.Type == binlog.TypeRotate && h.Artificial():
-		f.ended, f.named = f.named, true
+		if f.named {
+			f.ended, f.rotate = true, bytes.Clone(p)
+		}
+		f.named = true
 	case h.Artificial(), h.Type == binlog.TypeHeartbeat, h.Type == binlog.TypeHeartbeatV2:
 	case f.resumed && (h.Type == binlog.TypeFormatDescription || h.Type == binlog.TypeMariaStartEncryption):
 	default:

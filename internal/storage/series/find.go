@@ -75,7 +75,7 @@ func (s *Series) findGTID(ctx context.Context, i int, g gtid.GTID) (stream.Place
 // newest returns the number of the newest file that fits, or -1. fits can use the file's head.
 func (s *Series) newest(fits func(f *file, i int) (bool, error)) (int, error) {
 	for i := len(s.files) - 1; i >= 0; i-- {
-		if err := s.readHead(s.files[i]); err != nil {
+		if err := s.readHead(i); err != nil {
 			return 0, err
 		}
 		if ok, err := fits(s.files[i], i); ok || err != nil {

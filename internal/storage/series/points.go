@@ -45,6 +45,11 @@ func (f *file) add(e binlog.Effect, event []byte, end uint64) (bool, error) {
 		p.added.Add(e.GTID)
 		f.added.Add(e.GTID)
 	}
+	// A server leaves the first events out of a dump that begins after them.
+	if t := e.Header.Type; event != nil && end <= math.MaxUint32 && t != binlog.TypeFormatDescription &&
+		t != binlog.TypeMariaStartEncryption {
+		f.mark = mark{f, uint32(end) - e.Header.Length, append(f.mark.data[:0], event[:min(len(event), markSize)]...)}
+	}
 	f.end, f.closed = end, e.Header.Type == binlog.TypeRotate || e.Header.Type == binlog.TypeStop
 	if end < uint64(p.pos)+pointDistance || end > math.MaxUint32 {
 		return false, nil

@@ -37,12 +37,13 @@ func (o opened) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-func (s *Series) open(f *file, pos uint32) (io.ReadCloser, error) {
+func (s *Series) open(f *file, pos uint32) (*opened, error) {
+	s.unconfirmed = true
 	in, err := s.cfg.Origin.Open(s.ctx, f.name, pos)
 	if err != nil {
 		return nil, &readError{f.name, err}
 	}
-	return opened{in, s.ctx, f.name}, nil
+	return &opened{in, s.ctx, f.name}, nil
 }
 
 // SeekPosition returns a reader that begins with the event at a position. The name "" is the oldest file.
@@ -80,9 +81,8 @@ func (r *reader) ReadOnce()              {}
 func (r *reader) Leave() error           { return nil }
 
 func (r *reader) Head() (format, previous []byte, err error) {
-	f := r.s.files[r.i]
-	err = r.s.readHead(f)
-	return f.format, nil, err
+	err = r.s.readHead(r.i)
+	return r.s.files[r.i].format, nil, err
 }
 
 func (r *reader) Close() error {
@@ -124,12 +124,17 @@ func (r *reader) advance() (err error) {
 	point := f.pointAt(r.pos)
 	in, err := r.s.open(f, point)
 	if err != nil {
-		return err
+		return r.s.explain(f, err)
 	}
 	r.in.Reset(in)
 	r.from, r.end = in, end
-	_, err = r.in.Discard(int(r.pos - uint64(point)))
-	return err
+	if _, err = r.in.Discard(int(r.pos - uint64(point))); err == nil {
+		_, err = r.in.Peek(1) // a server opens the file only now
+	}
+	if err != nil {
+		return r.s.explain(f, err)
+	}
+	return r.s.confirm()
 }
 
 func (r *reader) Next() (stream.Chunk, error) {

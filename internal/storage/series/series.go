@@ -30,7 +30,8 @@ type Origin interface {
 // Config describes a Series.
 type Config struct {
 	Origin Origin
-	// Spool is for an Origin that is slow to read again. Optional.
+	// Spool is for an Origin that is slow to read again. With it, Status has the purged GTIDs only after the oldest
+	// file was read. Optional.
 	Spool *Spool
 	// First saves the Spool what precedes the earliest of these places. Readers can still read all. Optional.
 	First []stream.Target
@@ -47,15 +48,23 @@ type Series struct {
 	cfg   Config
 	ctx   context.Context // for SeekPosition and readers, which get none
 	files []*file
+
+	runSize uint64 // the limit for the next run: see fetchRun
+	// mark identifies the binlog. unconfirmed says that the Origin was read since the last check of mark.
+	mark        mark
+	unconfirmed bool
 }
 
 // Open lists the files, and verifies the newest one. The end of ctx ends all later reading.
 func Open(ctx context.Context, cfg Config) (*Series, error) {
-	s := &Series{cfg: cfg, ctx: ctx}
+	s := &Series{cfg: cfg, ctx: ctx, runSize: firstRun}
 	if err := s.Refresh(); err != nil {
 		return nil, err
 	}
-	return s, s.readHead(s.files[0])
+	if cfg.Spool != nil { // most callers never need the oldest file
+		return s, nil
+	}
+	return s, s.readHead(0)
 }
 
 // Refresh adds what was written since the last call.
@@ -70,8 +79,11 @@ func (s *Series) Refresh() error {
 	if len(s.files) > 0 {
 		last := s.last()
 		i := list.Index(last.name)
-		if i < 0 || list[i].Size < last.end {
-			return fmt.Errorf("%s was removed or replaced while this command ran", last.name)
+		if i < 0 {
+			return errRemoved(last)
+		}
+		if list[i].Size < last.end {
+			return errReset
 		}
 		last.size, list = list[i].Size, list[i+1:]
 	}
@@ -155,6 +167,9 @@ func (s *Series) index(name string) (int, error) {
 
 // outside returns the error for a place that the files do not have. kind is that error of a node.
 func (s *Series) outside(kind error) error {
+	if err := s.readHead(0); err != nil {
+		return err
+	}
 	first := s.files[0]
 	return &outsideError{kind, fmt.Sprintf("not found in the binlog from %s (%s) to %s", first.name,
 		first.created().UTC().Format(time.RFC3339), s.Brief().End)}
@@ -168,5 +183,5 @@ type outsideError struct {
 func (e *outsideError) Error() string { return e.text }
 func (e *outsideError) Unwrap() error { return e.kind }
 
-// ReadBack does nothing, because Status has all files.
-func (*Series) ReadBack(context.Context, func() bool) error { return nil }
+// ReadBack completes what Status says about the oldest file. Status always has all files.
+func (s *Series) ReadBack(context.Context, func() bool) error { return s.readHead(0) }

@@ -38,11 +38,15 @@ func NewSpool(dir string, reserve uint64) (*Spool, error) {
 	if err != nil {
 		return nil, err
 	}
-	size := int64(min((space.Free-min(space.Free, reserve))/spoolShare, maxSpool))
+	size := spoolSize(space.Free, reserve)
 	if size < minSpool {
 		return nil, fmt.Errorf("%s has too little free space for a copy of the binlog", dir)
 	}
 	return newSpool(dir, size)
+}
+
+func spoolSize(free, reserve uint64) int64 {
+	return int64(min((free-min(free, reserve))/spoolShare, maxSpool))
 }
 
 func newSpool(dir string, size int64) (*Spool, error) {

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"kingbus/internal/mysql/binlog"
@@ -21,25 +22,43 @@ import (
 
 // server is an Origin that counts the bytes that it sends. As from a real one, a read returns only a few.
 type server struct {
-	files [][]byte
-	sent  int
+	files       [][]byte
+	purged      int // files
+	sent, dumps int
 }
 
 func (s *server) List(context.Context) (list stream.Files, _ error) {
 	for i, data := range s.files {
 		list = append(list, stream.File{Name: scantest.Name(i), Size: uint64(len(data))})
 	}
-	return list, nil
+	return list[s.purged:], nil
 }
 
 func (s *server) Open(ctx context.Context, name string, pos uint32) (io.ReadCloser, error) {
 	list, _ := s.List(ctx)
-	return io.NopCloser(&dump{s, bytes.NewReader(s.files[list.Index(name)][pos:])}), nil
+	s.dumps++
+	if list.Index(name) < 0 {
+		return io.NopCloser(iotest.ErrReader(errors.New("error 1236"))), nil
+	}
+	i := s.purged + list.Index(name)
+	return &dump{s, i, bytes.NewReader(s.files[i][pos:])}, nil
 }
 
 type dump struct {
 	*server
-	in io.Reader
+	file int
+	in   *bytes.Reader
+}
+
+func (d *dump) Close() error { return nil }
+
+func (d *dump) Continue(name string) bool {
+	if d.in.Len() > 0 || name != scantest.Name(d.file+1) {
+		return false
+	}
+	d.file++
+	d.in.Reset(d.files[d.file][binlog.MagicSize:])
+	return true
 }
 
 func (d *dump) Read(p []byte) (int, error) {

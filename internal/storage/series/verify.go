@@ -23,13 +23,15 @@ type file struct {
 	name string
 	size uint64
 
-	// readHead sets these.
+	// addToHead sets these.
+	hasHead     bool
 	format      []byte // the first event
 	header      binlog.Header
 	description binlog.FormatDescription
 	previous    gtid.Set // the transactions before the file
 
 	// verify sets these.
+	tried    bool   // no further run takes the file
 	verified uint64 // the size at that time
 	end      uint64 // the last boundary
 	points   []point
@@ -39,6 +41,7 @@ type file struct {
 	openTime time.Time // of the transaction that has begun last
 	needed   bool      // see Series.needs
 	added    gtid.Set
+	mark     mark // the last one
 	closed   bool // the last event is ROTATE or STOP
 	joined   bool // the next file continues this one
 }
@@ -53,61 +56,81 @@ func errEncrypted(name string) error {
 		ErrEncrypted)
 }
 
-// readHead reads the first events of a file, once.
-func (s *Series) readHead(f *file) error {
-	if f.format != nil {
+// readHead reads the first events of file i, once.
+func (s *Series) readHead(i int) error {
+	f := s.files[i]
+	if !f.hasHead {
+		s.fetchRun(i, smallFile)
+	}
+	if f.hasHead {
 		return nil
 	}
-	visit := func(e binlog.Effect, event []byte, _ uint64) (more bool, err error) {
-		switch h := e.Header; {
-		case f.format == nil:
-			if f.description, err = binlog.ParseFormatDescription(event); err == nil {
-				f.format, f.header = bytes.Clone(event), h
-			}
-			return true, err
-		case h.Type == binlog.TypeMariaStartEncryption:
-			return true, nil
-		case h.Type == binlog.TypePreviousGTIDs || h.Type == binlog.TypeMariaGTIDList:
-			f.previous, err = binlog.ParsePreviousGTIDs(event, f.description.Checksum)
+	in, err := s.open(f, binlog.MagicSize)
+	if err == nil {
+		err = s.walk(f, in, binlog.MagicSize, io.Discard, f.addToHead)
+		_ = in.Close() // it has only read
+	}
+	if err != nil {
+		return s.explain(f, err)
+	}
+	return nil
+}
+
+// addToHead is the visitor for the first events.
+func (f *file) addToHead(e binlog.Effect, event []byte, end uint64) (more bool, err error) {
+	switch h := e.Header; {
+	case end == binlog.MagicSize+uint64(h.Length):
+		if f.description, err = binlog.ParseFormatDescription(event); err == nil {
+			f.format, f.header = bytes.Clone(event), h
 		}
-		return false, err
+		return true, err
+	case h.Type == binlog.TypeMariaStartEncryption:
+		return true, nil
+	case h.Type == binlog.TypePreviousGTIDs || h.Type == binlog.TypeMariaGTIDList:
+		f.previous, err = binlog.ParsePreviousGTIDs(event, f.description.Checksum)
 	}
-	err := s.walk(f, binlog.MagicSize, io.Discard, visit)
-	if err == nil && f.format == nil {
-		err = fmt.Errorf("%s is cut off inside its first event: copy it again, or leave it out", f.name)
-	}
-	return err
+	f.hasHead = err == nil
+	return false, err
 }
 
 // verify reads what file i has gained since the last call.
 func (s *Series) verify(i int) error {
 	f := s.files[i]
-	if err := s.readHead(f); err != nil {
+	s.fetchRun(i, math.MaxUint64)
+	if f.format == nil || f.verified != f.size {
+		in, err := s.open(f, f.resumeAt())
+		if err == nil {
+			err = s.readGain(f, in)
+			_ = in.Close() // it has only read
+		}
+		if err != nil {
+			return s.explain(f, err)
+		}
+	}
+	if err := s.confirm(); err != nil || f.joined || f == s.last() {
 		return err
 	}
-	if f.verified != f.size {
-		if err := s.readGain(f); err != nil {
-			return err
-		}
-		f.verified = f.size
-	}
-	if f.joined || f == s.last() {
-		return nil
+	if err := s.readHead(i + 1); err != nil {
+		return err
 	}
 	return s.join(f, s.files[i+1])
 }
 
-// readGain checks and records the events after the last boundary that is known, and copies them into the spool.
-func (s *Series) readGain(f *file) error {
+// resumeAt returns the last known boundary from which a server can send.
+func (f *file) resumeAt() uint32 {
+	if f.end > math.MaxUint32 {
+		return f.pointAt(f.end)
+	}
+	return max(uint32(f.end), binlog.MagicSize)
+}
+
+// readGain checks and records the events from resumeAt on, which in must have, and copies them into the spool.
+func (s *Series) readGain(f *file, in io.Reader) error {
 	if f.points == nil {
-		f.points, f.end = []point{{pos: binlog.MagicSize}}, binlog.MagicSize
+		f.points, f.end, f.tried = []point{{pos: binlog.MagicSize}}, binlog.MagicSize, true
 	}
-	from := f.end
-	if from > math.MaxUint32 {
-		from = uint64(f.pointAt(from))
-	}
-	copied := io.Discard
-	spool, kept := s.cfg.Spool, extent{from: from}
+	from, copied := f.resumeAt(), io.Discard
+	spool, kept := s.cfg.Spool, extent{from: uint64(from)}
 	if spool != nil {
 		copied, kept.offset = spool, spool.written
 		defer func() {
@@ -117,7 +140,13 @@ func (s *Series) readGain(f *file) error {
 		}()
 	}
 	defer s.cfg.Progress(f.name, f.size, f.size)
-	return s.walk(f, uint32(from), copied, func(e binlog.Effect, event []byte, end uint64) (bool, error) {
+	inHead := from == binlog.MagicSize || !f.hasHead
+	err := s.walk(f, in, from, copied, func(e binlog.Effect, event []byte, end uint64) (_ bool, err error) {
+		if inHead {
+			if inHead, err = f.addToHead(e, event, end); err != nil {
+				return false, err
+			}
+		}
 		isPoint, err := f.add(e, event, end)
 		if !isPoint {
 			return true, err
@@ -129,6 +158,10 @@ func (s *Series) readGain(f *file) error {
 		}
 		return true, nil
 	})
+	if err == nil {
+		f.verified = f.size
+	}
+	return err
 }
 
 // needs reports whether the caller may read the part of a file that is verified so far.
@@ -149,9 +182,6 @@ func (s *Series) needs(f *file) bool {
 // join checks that nothing is missing between two files. Only a crash ends a file without ROTATE or STOP, and
 // the next file then says that the server has started.
 func (s *Series) join(f, next *file) error {
-	if err := s.readHead(next); err != nil {
-		return err
-	}
 	switch started := next.description.Created != 0; {
 	case !f.closed && !started:
 		return fmt.Errorf("%s is cut off after position %d: copy it again, or give only the files from %s on",
@@ -172,12 +202,7 @@ type visitor func(e binlog.Effect, event []byte, end uint64) (more bool, err err
 
 // walk checks the events of a file from a boundary on, and writes each to copied. It ends silently
 // before an incomplete event.
-func (s *Series) walk(f *file, from uint32, copied io.Writer, visit visitor) error {
-	in, err := s.open(f, from)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = in.Close() }() // it has only read
+func (s *Series) walk(f *file, in io.Reader, from uint32, copied io.Writer, visit visitor) (err error) {
 	rest := io.LimitReader(in, int64(f.size)-int64(from))
 	w := walker{in: bufio.NewReaderSize(rest, bufferSize), pos: uint64(from), copied: copied}
 	if from > binlog.MagicSize {
@@ -197,9 +222,11 @@ func (s *Series) walk(f *file, from uint32, copied io.Writer, visit visitor) err
 	}
 	var unread *readError
 	switch {
+	case errors.Is(err, io.EOF) && f.format == nil:
+		return fmt.Errorf("%s is cut off inside its first event: copy it again, or leave it out", f.name)
 	case err == nil || errors.Is(err, io.EOF):
 		return nil
-	case errors.As(err, &unread) && errors.Is(unread.err, binlog.ErrTruncated) && f != s.last():
+	case errors.As(err, &unread) && errors.Is(unread.err, binlog.ErrTruncated) && f != s.last() && f.format != nil:
 		return nil // MariaDB keeps half an event after a crash. join judges the end of the file
 	case unread != nil:
 		return err

@@ -6,6 +6,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -171,7 +172,7 @@ func TestIncompleteBinlog(t *testing.T) {
 	names(t, command(t, 1, []string{"undo", "binlog.000099:4"}, server), "not found", "--binlog")
 }
 
-// Only the server can read its encrypted files.
+// Only the server can read its encrypted files. It sends the small ones in one dump.
 func TestEncryptedBinlog(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -187,11 +188,21 @@ func TestEncryptedBinlog(t *testing.T) {
 				"--encrypt-binlog=ON"}
 		}
 		s := &site{source: mysqltest.Start(t, options), maria: flavour.MariaDB()}
-		rig.Execute(t, s.source, largeTable+"DELETE FROM t; FLUSH BINARY LOGS")
+		const files = 30
+		rig.Execute(t, s.source, largeTable+"DELETE FROM t"+strings.Repeat("; FLUSH BINARY LOGS", files))
 		script := filepath.Join(t.TempDir(), "undo.sql")
 		undo := []string{"undo", "--kind", "delete", "--server", s.source.Socket, "--user", "root", "--out", script}
 		names(t, command(t, 1, undo, []string{"--binlog", s.source.DataDir}), "is encrypted", "leave out --binlog")
+		connections := func() int {
+			n, err := strconv.Atoi(query(t, s.source, "SHOW GLOBAL STATUS LIKE 'Connections'")[0][1])
+			must(t, err)
+			return n
+		}
+		before := connections()
 		command(t, 0, undo)
+		if n := connections() - before; n >= files {
+			t.Errorf("the command has needed %d connections for %d files", n, files)
+		}
 		s.apply(t, client{via: viaStdin}, script)
 		if got := query(t, s.source, "SELECT SUM(LENGTH(note)) FROM alone.t")[0][0]; got != "2900003" {
 			t.Errorf("the notes have %s bytes", got)
