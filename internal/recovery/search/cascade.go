@@ -16,9 +16,12 @@ type children map[lexer.TableName][]schema.ForeignKey
 
 // cascadeFromParents returns at most one note about a cascade to a table that the filter selects without naming it
 // in full. Such a table need not occur in the range, so this starts from the tables that have changed there.
+//
+// A full name needs only the definitions of its ancestors, which spares MariaDB opening all tables. This takes over if
+// one of them could not be read.
 func (r *run) cascadeFromParents(seen []lexer.TableName) []Note {
 	open := func(p tablePattern) bool { return p.literal.Schema == "" || p.literal.Table == "" }
-	if r.ForeignKeys == nil || len(r.tables) > 0 && !slices.ContainsFunc(r.tables, open) {
+	if r.ForeignKeys == nil || len(r.tables) > 0 && !slices.ContainsFunc(r.tables, open) && !r.hints.unanswered {
 		return nil
 	}
 	deleted, updated := r.unlisted(seen, scan.Delete), r.unlisted(seen, scan.Update)

@@ -111,3 +111,35 @@ func TestCascadesWithoutSource(t *testing.T) {
 		}
 	}
 }
+
+// TestUnreadDefinition: with a full name, a search is not complete either unless it knows the foreign keys.
+func TestUnreadDefinition(t *testing.T) {
+	down := errors.New("it is down")
+	for _, c := range []struct {
+		table, unread string
+		err           error
+		want          bool
+	}{
+		{"d.child", "child", down, true},
+		{"d.other1", "other1", down, true}, // it has a match
+		{"d.leaf", "child", down, true},
+		{"d.leaf", "other1", down, false},
+		{"d.other1", "other1", schema.ErrNotFound, false},
+	} {
+		s := &Searcher{Binlog: changedParent("insert", 0)}
+		s.ForeignKeys = func(context.Context) ([]schema.ForeignKey, error) { return nil, down }
+		s.Define = func(_ context.Context, _, name string) (*schema.Table, error) {
+			switch name {
+			case c.unread:
+				return nil, c.err
+			case "leaf":
+				return &schema.Table{Parents: []schema.ForeignKey{foreignKey("leaf", "child", "CASCADE")}}, nil
+			}
+			return &schema.Table{}, nil
+		}
+		got := find(t, s, Request{Filter: Filter{Tables: []string{c.table}}}, true)
+		if got.Incomplete != c.want || got.has(NoteCascade) != c.want {
+			t.Errorf("%+v: got %+v", c, got.notes)
+		}
+	}
+}

@@ -31,6 +31,8 @@ type hints struct {
 	fits   bool
 	asked  map[lexer.TableName]definition
 	down   error // why the source is not asked, or nil
+	// unanswered says that cascades has not got the definition of a table that the source may have.
+	unanswered bool
 }
 
 // activity has the newest changes of a table whose cascades the binlog would lack.
@@ -165,6 +167,16 @@ func (r *run) ask(n lexer.TableName) definition {
 	return d
 }
 
+// parentsOf returns the foreign keys of a table.
+func (r *run) parentsOf(n lexer.TableName) ([]schema.ForeignKey, error) {
+	d := r.ask(n)
+	if d.err != nil {
+		r.hints.unanswered = r.hints.unanswered || !errors.Is(d.err, schema.ErrNotFound)
+		return nil, d.err
+	}
+	return d.table.Parents, nil
+}
+
 // exists reports whether the source shows a table.
 func (r *run) exists(n lexer.TableName) bool { return r.ask(n).err == nil }
 
@@ -244,15 +256,16 @@ func (r *run) cause(n lexer.TableName, deletes bool) string {
 func (r *run) cascades(names []lexer.TableName) (list []Note) {
 	var unknown []Note
 	for _, n := range names {
-		d := r.ask(n)
-		if d.err != nil {
-			if r.summary.Matches == 0 && (r.hints.seen[n] != nil || !errors.Is(d.err, schema.ErrNotFound)) {
-				unknown = []Note{{Code: NoteCascade, Text: fmt.Sprintf("the binlog lacks the rows that foreign keys "+
-					"change, and it is unknown whether %s has any: %v", n, d.err)}}
-			}
-			continue
+		parents, err := r.parentsOf(n)
+		explains := r.ForeignKeys == nil // otherwise, cascadeFromParents asks again
+		if errors.Is(err, schema.ErrNotFound) {
+			explains = r.hints.seen[n] != nil
 		}
-		for _, k := range d.table.Parents {
+		if err != nil && explains && r.summary.Matches == 0 {
+			unknown = []Note{{Code: NoteCascade, Text: fmt.Sprintf("the binlog lacks the rows that foreign keys "+
+				"change, and it is unknown whether %s has any: %v", n, err)}}
+		}
+		for _, k := range parents {
 			if cause := r.cascadeCause(k); cause != "" {
 				list = append(list, cascadeNote(cause, n, k.Name))
 			}
@@ -271,28 +284,24 @@ func acts(rule string) bool { return rule != "RESTRICT" && rule != "NO ACTION" }
 
 // cascadeCause describes a change in the range that a foreign key may have passed on, or returns "".
 func (r *run) cascadeCause(k schema.ForeignKey) string {
-	parent := func(k schema.ForeignKey) lexer.TableName {
-		return k.Parent()
-	}
 	deletes := func(rule string) bool { return rule == "CASCADE" || rule == "" } // "" is hidden from the account
 	var chain []lexer.TableName
 	if deletes(k.OnDelete) && r.hasKind(scan.Delete) ||
 		acts(k.OnDelete) && k.OnDelete != "CASCADE" && r.hasKind(scan.Update) {
-		chain = append(chain, parent(k))
+		chain = append(chain, k.Parent())
 	}
 	for i := 0; i < len(chain); i++ {
 		if cause := r.cause(chain[i], true); cause != "" {
 			return cause
 		}
-		if d := r.ask(chain[i]); d.err == nil {
-			for _, further := range d.table.Parents {
-				if deletes(further.OnDelete) && !slices.Contains(chain, parent(further)) {
-					chain = append(chain, parent(further))
-				}
+		parents, _ := r.parentsOf(chain[i]) // hints.unanswered has the error
+		for _, further := range parents {
+			if deletes(further.OnDelete) && !slices.Contains(chain, further.Parent()) {
+				chain = append(chain, further.Parent())
 			}
 		}
 	}
-	if acts(k.OnUpdate) && r.hasKind(scan.Update) && r.last(parent(k), false) != nil {
+	if acts(k.OnUpdate) && r.hasKind(scan.Update) && r.last(k.Parent(), false) != nil {
 		return r.keyCause(k)
 	}
 	return ""
