@@ -200,6 +200,8 @@ func (r *reader) defaultOf(m row) Default {
 		return DefaultNow
 	case strings.Contains(m["EXTRA"], "DEFAULT_GENERATED"), r.mariaDB && !mariaConstant.MatchString(text):
 		return DefaultComputed
+	case text == "":
+		return DefaultZero
 	}
 	return DefaultPlain
 }
@@ -307,5 +309,10 @@ func (r *reader) server() {
 	var v map[string]string
 	v, r.err = instance.Show(r.ctx, r.q,
 		"SHOW GLOBAL VARIABLES WHERE Variable_name IN ('server_id', 'server_uuid', 'version', 'read_only')")
-	r.table.Server = Server{v["server_id"], v["server_uuid"], v["version"], instance.IsOn(v["read_only"])}
+	r.table.Server = Server{
+		ID: v["server_id"], UUID: v["server_uuid"], Version: v["version"], ReadOnly: instance.IsOn(v["read_only"]),
+	}
+	for _, m := range r.query("SELECT UTC_TIMESTAMP(6) AS NOW") {
+		r.table.Server.Time = m["NOW"]
+	}
 }

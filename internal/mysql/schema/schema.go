@@ -55,6 +55,8 @@ type Server struct {
 	// ID is its server_id. MariaDB has no UUID.
 	ID, UUID, Version string
 	ReadOnly          bool
+	// Time is when the definition was read, as an SQL value in UTC.
+	Time string
 }
 
 // Column is a column of a Table.
@@ -84,9 +86,10 @@ type Default uint8
 // The kinds of defaults.
 const (
 	DefaultNull     Default = iota
-	DefaultPlain            // a constant, or the zero value of a NOT NULL column
+	DefaultPlain            // a constant
 	DefaultNow              // CURRENT_TIMESTAMP
 	DefaultComputed         // an expression
+	DefaultZero             // none in a NOT NULL column, so the zero value
 )
 
 // Unsigned reports whether the column is a number without a sign.

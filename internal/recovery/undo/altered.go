@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/search"
@@ -76,14 +77,60 @@ func (j *job) checkAdded(s *shape, kind rows.Change) error {
 				"If the table has triggers, give --new-table instead, to get the old rows as a new table")
 		}
 		if kind == rows.Insert && !c.Generated {
-			j.warn("%s has got the column %s since. The script cannot compare it, so it also deletes rows in which "+
-				"only that column is written from now on", s.table, c.Name)
+			j.compareAdded(s.table, c)
 		}
 		if inserts && !c.Generated {
 			j.warn("%s has got the column %s since. The rows that come back get its default", s.table, c.Name)
 		}
 	}
 	return nil
+}
+
+// compareAdded handles a column that was added to rows which the script deletes. The binlog lacks the values that
+// these rows have got there.
+func (j *job) compareAdded(t *table, c *schema.Column) {
+	if hasDefaultSQL(c) == "" || slices.Contains(j.req.Despite, DoubtAdded) {
+		j.doubt(DoubtAdded, "%s has got the column %s since. The script cannot compare it, so it also deletes rows in "+
+			"which only that column is written from now on", t, c.Name)
+		return
+	}
+	t.comparesAdded = true
+	j.warn("%s has got the column %s since, so the script takes a row for changed unless it has the default there. "+
+		"If that default was changed or dropped, add --despite %s", t, c.Name, DoubtAdded)
+}
+
+// hasDefaultSQL returns the condition that a column has the value which ADD COLUMN gives it, or "" if that is unknown.
+func hasDefaultSQL(c *schema.Column) string {
+	name := lexer.QuoteName(c.Name)
+	isText := c.DataType != "enum" && (c.Collation != "" || strings.HasSuffix(c.DataType, "blob"))
+	switch {
+	case c.AutoIncrement:
+	case c.Default == schema.DefaultPlain:
+		return fmt.Sprintf("CAST(%s AS BINARY) <=> CAST(DEFAULT(%[1]s) AS BINARY)", name)
+	case c.Default == schema.DefaultNull, c.Default == schema.DefaultZero && isText:
+		return "IFNULL(LENGTH(" + name + "), 0) = 0" // MySQL's default may also be the empty string
+	case c.Default == schema.DefaultZero && slices.Contains(integerNames, c.DataType):
+		return name + " = 0"
+	}
+	return ""
+}
+
+// filledSQL returns the condition that a row has a value in a column which the shape lacks, or "" if the script need
+// not ask. The script must not delete such a row.
+func (s *shape) filledSQL() string {
+	if !s.comparesAdded {
+		return ""
+	}
+	var defaults []string
+	for i := range s.layout.Columns {
+		if c := &s.def.Columns[i]; s.layout.Columns[i].Added && !c.Generated && hasDefaultSQL(c) != "" {
+			defaults = append(defaults, hasDefaultSQL(c))
+		}
+	}
+	if defaults == nil {
+		return ""
+	}
+	return "(NOT (" + strings.Join(defaults, " AND ") + "))"
 }
 
 // miscomputes reports whether a server may store a wrong value in a column that the events lack which undo a

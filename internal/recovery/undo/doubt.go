@@ -11,7 +11,8 @@ import (
 
 // Doubt is a reason why a script may give wrong rows.
 type Doubt struct {
-	// Code is one of groups, split, connection, removed, partial, check, trigger and gap. New codes may be added.
+	// Code is one of groups, split, connection, removed, partial, check, trigger, gap and added. New codes may be
+	// added.
 	Code string `json:"code"`
 	Text string `json:"text"`
 }
@@ -26,6 +27,7 @@ const (
 	DoubtCheck      = "check"      // the old rows may violate a later CHECK constraint
 	DoubtTrigger    = "trigger"    // a later trigger would miss the undo
 	DoubtGap        = "gap"        // the binlog lacks later transactions, which may have moved columns
+	DoubtAdded      = "added"      // the script would miss a write to a column that is newer than the mistake
 	// DoubtBack accepts the conflicts of rows that were changed, and changed back. Plan.ChangedRows lists those.
 	DoubtBack = "back"
 )
@@ -33,7 +35,7 @@ const (
 // DoubtCodes has the values for Request.Despite.
 var DoubtCodes = []string{
 	DoubtGroups, DoubtSplit, DoubtConnection, DoubtRemoved, DoubtPartial, DoubtCheck, DoubtTrigger, DoubtGap,
-	DoubtBack,
+	DoubtAdded, DoubtBack,
 }
 
 // doubt adds a doubt to the plan. It is only a warning if the request accepts it, or undoes nothing.

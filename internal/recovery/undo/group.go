@@ -167,6 +167,9 @@ func (s *script) writeGroup(r *round, g *group) {
 	if first.byColumn() {
 		digestSQL = first.columns.digestSQL
 	}
+	if filled := g.shape.filledSQL(); filled != "" && first.kind == rows.Insert {
+		digestSQL = "IF(" + filled + ", -1, " + digestSQL + ")"
+	}
 	var decide []string
 	var mistaken string
 	if first.kind != rows.Delete {

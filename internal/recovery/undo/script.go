@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"math/big"
 	"slices"
@@ -326,54 +325,7 @@ func (s *script) startTransaction() {
 		statements = append(statements, s.require("@kingbus_batches = 0", "a script for these changes has run before"))
 	}
 	s.guard(statements...)
-	for _, t := range s.chosen {
-		s.checkDefinition(t)
-		if t.written && s.batch.number == 0 {
-			s.checkChildren(t)
-		}
-	}
-}
-
-// checkChildren checks that no new foreign key refers to a table, as far as the account can see. It looks only at
-// the table's schema, because MariaDB opens each table for that.
-func (s *script) checkChildren(t *table) {
-	known := []string{"''"}
-	for _, l := range t.children {
-		known = append(known, textLiteral(l.Table+"."+l.Name))
-	}
-	s.guard(s.require(fmt.Sprintf("(SELECT COUNT(*) FROM information_schema.KEY_COLUMN_USAGE WHERE "+
-		"TABLE_SCHEMA = %[1]s AND CAST(REFERENCED_TABLE_SCHEMA AS BINARY) = %[1]s AND "+
-		"CAST(REFERENCED_TABLE_NAME AS BINARY) = %[2]s AND "+
-		"CONCAT_WS('.', CAST(TABLE_NAME AS BINARY), CAST(CONSTRAINT_NAME AS BINARY)) NOT IN (%[3]s)) = 0",
-		textLiteral(t.Schema), textLiteral(t.Table), strings.Join(known, ",")),
-		"a new foreign key refers to "+t.String()+". Run kingbus undo again"))
-}
-
-// checkDefinition locks the definition of a table, and checks that it still has its engine and columns.
-func (s *script) checkDefinition(t *table) {
-	var sum uint64
-	for i, c := range t.def.Columns {
-		if !c.Hidden { // such columns come last
-			sum += uint64(crc32.ChecksumIEEE(fmt.Appendf(nil, "%d,%s,%s,%s", i+1, c.Name, c.Type, c.Collation)))
-		}
-	}
-	schema, name := textLiteral(t.Schema), textLiteral(t.Table)
-	// Some views ignore case and accents, so the names are compared again.
-	where := fmt.Sprintf("WHERE TABLE_SCHEMA = %[1]s AND TABLE_NAME = %[2]s AND (@@lower_case_table_names > 0 OR "+
-		"CAST(TABLE_SCHEMA AS BINARY) = %[1]s AND CAST(TABLE_NAME AS BINARY) = %[2]s)", schema, name)
-	condition := fmt.Sprintf("(SELECT MIN(ENGINE) FROM information_schema.TABLES %[1]s) = %[2]s AND "+
-		"(SELECT SUM(CRC32(CONCAT_WS(',', CAST(ORDINAL_POSITION AS BINARY), CAST(COLUMN_NAME AS BINARY), "+
-		"CAST(COLUMN_TYPE AS BINARY), CAST(IFNULL(COLLATION_NAME, '') AS BINARY)))) "+
-		"FROM information_schema.COLUMNS %[1]s) = %[3]d", where, textLiteral(t.def.Engine), sum)
-	if s.req.PlainSQL {
-		condition += " AND (SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = " + schema +
-			" AND EVENT_OBJECT_TABLE = " + name + ") = 0"
-	}
-	statements := []string{safe("SET @kingbus_ok = (SELECT COUNT(*) FROM " + t.Quoted() + " WHERE FALSE FOR UPDATE)")}
-	if s.inversion == nil {
-		statements = append(statements, s.migrationGuards(t)...)
-	}
-	s.guard(append(statements, s.require(condition, t.String()+" was altered after this script was written"))...)
+	s.checkDefinitions()
 }
 
 // total is a number of rows, and the sum of their digests.
@@ -391,10 +343,15 @@ func (t *total) add(digest uint64, times int64) {
 	t.sum.Add(&t.sum, product.Mul(product.SetUint64(digest), big.NewInt(times)))
 }
 
-// measure returns a statement that locks a whole table, and stores its total in two variables.
+// measure returns a statement that locks a whole table, and stores its total in two variables. A row with a value in
+// an added column counts one more, so the total is wrong if the script deletes such a row.
 func (t *total) measure(name string) string {
+	digest := t.shape.digestSQL
+	if filled := t.shape.filledSQL(); filled != "" {
+		digest += " + " + filled
+	}
 	return safe(fmt.Sprintf("SELECT COUNT(*), IFNULL(SUM(%s),0) INTO @kingbus_%[2]s_rows%[3]d, "+
-		"@kingbus_%[2]s_sum%[3]d FROM %[4]s LIMIT 1 FOR UPDATE", t.shape.digestSQL, name, t.number, t.shape.Quoted()))
+		"@kingbus_%[2]s_sum%[3]d FROM %[4]s LIMIT 1 FOR UPDATE", digest, name, t.number, t.shape.Quoted()))
 }
 
 // added returns the condition that the table's total has grown by this one.

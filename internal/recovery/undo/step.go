@@ -37,6 +37,9 @@ type step struct {
 type part struct {
 	shape *shape
 	keys  [][]string
+	// vacated has the keys that the step frees, if the table has comparesAdded. deletes says that it deletes a row.
+	vacated [][]string
+	deletes bool
 	// old is the total of the rows with these keys before the step. made counts the rows after it, by digest.
 	old  total
 	made map[uint64]int64
@@ -174,7 +177,10 @@ func (p *part) addRow(c *change) {
 		return
 	}
 	if c.kind != rows.Delete {
-		p.keys = append(p.keys, c.after.key)
+		p.keys, p.deletes = append(p.keys, c.after.key), p.deletes || c.kind == rows.Insert
+		if c.shape.comparesAdded && !slices.Equal(c.before.key, c.after.key) {
+			p.vacated = append(p.vacated, c.after.key)
+		}
 		if p.made[c.after.digest] > 0 {
 			p.made[c.after.digest]--
 		} else {
@@ -239,6 +245,11 @@ func (s *script) rowGuards(p *part, before, after []string) (_, _ []string) {
 	// A search for absent keys would lock gaps, and so block inserts. An error for a duplicate key does its job.
 	if p.old.rows > 0 || !s.locksGaps {
 		before = append(before, s.require(is(&p.old), changedMessage(t)))
+	}
+	if filled := p.shape.filledSQL(); filled != "" && p.deletes {
+		before = append(before, s.require(fmt.Sprintf("(SELECT COUNT(*) FROM %s WHERE %s AND %s FOR UPDATE) = 0",
+			t.byKey(), oneOf(t.columnsSQL("", t.key), p.vacated), filled),
+			"a row of "+t.String()+" has a value in a new column. Run kingbus undo again and read its warnings"))
 	}
 	return before, append(after, s.require(is(&made), inexactMessage(t)))
 }

@@ -42,6 +42,8 @@ type table struct {
 	updated  []uint64 // for each column, the updates that the script undoes
 	// written says that a chosen change is no delete, and deleted that one is.
 	written, deleted bool
+	// comparesAdded says that the script deletes rows that are older than some columns: see shape.filledSQL.
+	comparesAdded bool
 	// counted says that the guards only count rows: the script only inserts the images of the binlog.
 	// A group with skipped rows compares digests all the same, to find those that are back already.
 	counted bool

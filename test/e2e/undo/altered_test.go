@@ -61,6 +61,10 @@ func (s *site) testAltered(t *testing.T) {
 				e.refused(e.T, args, "may have removed rows", "--despite removed")
 				args = append(args, "--despite=removed")
 			}
+			if later.name == "computed default" {
+				e.refused(e.T, args, "cannot compare it", "--despite added")
+				args = append(args, "--despite=added")
+			}
 			wrong, script := e.rows(), e.script(e.T, args...)
 			undone := e.record(e.T, func() { e.apply(e.T, c, script) })
 			e.wantSame("SELECT * FROM orders ORDER BY id", "SELECT * FROM twin ORDER BY id")

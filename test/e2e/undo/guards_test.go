@@ -9,6 +9,8 @@ import (
 // testGuards has later writes that comparing a row does not show.
 func (s *site) testGuards(t *testing.T) {
 	s.testLateChild(t)
+	s.testLateDDL(t)
+	s.testLateAdded(t)
 	s.testKeylessAdded(t)
 	s.testDerivedIndexes(t)
 	s.testVirtualIndex(t)

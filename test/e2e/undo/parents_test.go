@@ -67,13 +67,6 @@ func (s *site) testParents(t *testing.T) {
 		e.apply(e.T, c, e.script(e.T, args...))
 		e.wantRows(want)
 	})
-	s.bothScripts(t, "new foreign key", orders, func(e *example, c client) {
-		script := e.script(e.T, c.args(e.write("INSERT INTO orders VALUES (4, 'four', 0)"))...)
-		e.write(items("ON DELETE CASCADE") + "INSERT INTO items VALUES (41, 4)")
-		all := e.rows()
-		names(e.T, e.run(e.T, c, script), "a new foreign key")
-		e.wantRows(all)
-	})
 }
 
 // testCycle: a row does not come back before the script finds that it must skip the parent of that row.
