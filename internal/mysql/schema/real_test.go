@@ -130,6 +130,9 @@ func checkSharedScans(t *testing.T, accounts ...instance.Querier) {
 				q := &counting{Querier: account}
 				got, err := Read(ctx, q, "d", name)
 				want, _ := Read(t.Context(), account, "d", name)
+				if err == nil && want != nil {
+					want.Server.Time = got.Server.Time
+				}
 				if err != nil || !reflect.DeepEqual(got, want) || (q.queries > 0) != (round == 0 && name != "top") {
 					t.Errorf("round %d, %s: %d queries, %v\ngot  %+v\nwant %+v", round, name, q.queries, err, got, want)
 				}

@@ -65,14 +65,15 @@ func (s *site) testByColumn(t *testing.T) {
 		INSERT INTO u VALUES (1, 'a', 0, NULL), (2, 'b', 0, NULL), (3, 'c', 0, NULL)`
 	const login = "UPDATE u SET logins = 1, seen = '2030-01-01' WHERE id = "
 	s.bothScripts(t, "by column", setup, func(e *example, c client) {
+		if !c.plain {
+			e.write("CREATE TRIGGER spoils BEFORE UPDATE ON u FOR EACH ROW " +
+				"SET NEW.logins = IF(NEW.email IN (OLD.email, 'oops'), NEW.logins, -1)")
+		}
 		mistake := e.write("UPDATE u SET email = 'oops'")
 		e.write(login + "1")
 		r, script := e.undo(e.T, c.args(mistake)...)
 		names(e.T, r, "changed columns: email (3), seen (3)", "other columns: 1.", "id=2  email: 'oops' -> 'b'")
 		e.write(login + "2")
-		if !c.plain {
-			e.write("CREATE TRIGGER fails BEFORE UPDATE ON u FOR EACH ROW SIGNAL SQLSTATE '45000'")
-		}
 		undone := e.record(e.T, func() { e.apply(e.T, c, script) })
 		e.wantRows("u 1 a 1 2030-01-01 00:00:00; u 2 b 1 2030-01-01 00:00:00; u 3 c 0 NULL")
 		e.script(e.T, gtids(undone)...) // it would refuse row images that are not full
