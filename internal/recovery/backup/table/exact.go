@@ -63,7 +63,7 @@ func (p *Plan) exactColumn(old, now *session, t *Table, c schema.Column, text st
 	replace := func(l literal, value string) { exact = exact[:l.start] + value + exact[l.end:] }
 	isString := slices.Contains([]string{"char", "varchar", "binary", "varbinary", "enum", "set"}, c.DataType)
 	switch {
-	case preset == nil || c.Default != schema.DefaultPlain:
+	case preset == nil || c.Default != schema.DefaultPlain && c.Default != schema.DefaultZero:
 	case c.DataType == "float" && !strings.Contains(c.Type, "("):
 		value := s.floatDefault(t.from, c)
 		if s.err == nil {
