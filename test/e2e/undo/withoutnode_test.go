@@ -67,7 +67,14 @@ func TestWithoutNode(t *testing.T) {
 		}
 		s.checkCopies(t, socket)
 		s.checkLogins(t)
+		s.checkOldest(t, socket)
 	})
+}
+
+// checkOldest purges a file. A search must then say when the remaining ones begin.
+func (s *site) checkOldest(t *testing.T, server []string) {
+	rig.Execute(t, s.source, "PURGE BINARY LOGS TO '"+query(t, s.source, "SHOW BINARY LOGS")[1][0]+"'")
+	names(t, command(t, 0, strings.Fields("binlog search --table alone.t"), server), ", begins at 20")
 }
 
 // checkLogins logs in with the option files and the socket of a machine in a directory. It ends with the command that
