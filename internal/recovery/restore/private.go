@@ -10,6 +10,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
@@ -53,17 +54,8 @@ func (g Goal) Replay(
 		return nil, g.r.fits(ctx, st, g.place)
 	}
 	var hidden implicits
-	if _, err := hidden.read(ctx, c); err != nil {
-		return nil, err
-	}
 	keys := children{}
-	if err := openChildren(ctx, c, 0); err != nil {
-		return nil, err
-	}
-	if err := g.readChildren(ctx, c, keys); err != nil {
-		return nil, err
-	}
-	fulltext, err := fulltextTables(ctx, c)
+	fulltext, err := g.readDefinitions(ctx, c, &hidden, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -126,6 +118,22 @@ func (g Goal) Replay(
 		return doubts, g.r.explain(err)
 	}
 	return doubts, errors.Join(g.r.fits(ctx, st, g.place), c.Leave(ctx))
+}
+
+// readDefinitions fills hidden and keys from a server before its replay, and returns its tables with FULLTEXT indexes.
+func (g Goal) readDefinitions(
+	ctx context.Context, c mysqlctl.Conn, hidden *implicits, keys children,
+) ([]lexer.TableName, error) {
+	if _, err := hidden.read(ctx, c); err != nil {
+		return nil, err
+	}
+	if err := openChildren(ctx, c, 0); err != nil {
+		return nil, err
+	}
+	if err := g.readChildren(ctx, c, keys); err != nil {
+		return nil, err
+	}
+	return fulltextTables(ctx, c)
 }
 
 // replayAll brings a server without remote tables to the moment.

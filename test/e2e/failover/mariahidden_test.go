@@ -56,7 +56,8 @@ func hiddenErrant(t *testing.T, flavour mysqltest.Flavour, byHand bool) {
 	must(err)
 	must(os.WriteFile(path, tornBeforeCheckpoint(data), 0o600))
 	if byHand {
-		rig.Execute(t, two, "STOP SLAVE; RESET SLAVE ALL; SET GLOBAL rpl_semi_sync_master_enabled = ON, read_only = OFF")
+		rig.Execute(t, two, "STOP SLAVE; RESET SLAVE ALL; "+
+			"SET GLOBAL rpl_semi_sync_master_enabled = ON, read_only = OFF")
 		leader.Insist("source", "switch", two.Name, "--promoted")
 	} else {
 		leader.Insist("source", "failover", "--despite", "loss")
