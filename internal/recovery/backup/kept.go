@@ -57,7 +57,8 @@ func fingerprint(dir string) (string, error) {
 	return fmt.Sprintf("%x", sum.Sum(nil)), err
 }
 
-// keep turns the work directory into a kept one, which only this user can enter.
+// keep turns the work directory into a kept one, which only this user can enter. The new name comes last, because a
+// kill removes the directory only under its old one.
 func (c *creation) keep() (k keptCopy, err error) {
 	old := c.work.Path
 	path := filepath.Join(filepath.Dir(old), keptPrefix+strings.TrimPrefix(filepath.Base(old), scratch.DirPrefix))
@@ -69,29 +70,31 @@ func (c *creation) keep() (k keptCopy, err error) {
 	if err := os.Chmod(old, 0o700); err != nil {
 		return k, err
 	}
-	if err := os.Rename(old, path); err != nil {
-		return k, err
-	}
-	c.work.Path = path
-	if inside, is := strings.CutPrefix(k.DataDir, old+"/"); is {
-		k.DataDir = filepath.Join(path, inside)
-	}
 	if k.Files, err = fingerprint(k.DataDir); err != nil {
-		return k, err
-	}
-	text, err := json.Marshal(k)
-	if err != nil {
 		return k, err
 	}
 	if err := scratch.SyncTree(k.DataDir); err != nil {
 		return k, err
 	}
-	f, err := os.OpenFile(filepath.Join(path, keptFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_SYNC, 0o600)
+	if inside, is := strings.CutPrefix(k.DataDir, old+"/"); is {
+		k.DataDir = filepath.Join(path, inside)
+	}
+	text, err := json.Marshal(k)
+	if err != nil {
+		return k, err
+	}
+	f, err := os.OpenFile(filepath.Join(old, keptFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL|os.O_SYNC, 0o600)
 	if err != nil {
 		return k, err
 	}
 	_, err = f.Write(text)
-	return k, errors.Join(err, f.Close())
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = os.Rename(old, path)
+	}
+	if err == nil {
+		c.work.Path = path
+	}
+	return k, err
 }
 
 // upload stores a kept copy. The copy stays after a failure, a time limit or a shutdown, if it leaves the Room.
