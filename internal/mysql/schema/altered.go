@@ -10,7 +10,10 @@ import (
 
 // Since names the columns that DDL has added or redefined after an event. All other columns are unchanged,
 // and all columns have kept their order.
-type Since struct{ Added, Redefined []string }
+type Since struct{ Added, Redefined, NewDefault []string }
+
+// KeptDefault reports whether a column still has the default with which it was added.
+func (s Since) KeptDefault(c *Column) bool { return !c.in(s.Redefined) && !c.in(s.NewDefault) }
 
 func (c *Column) in(names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, c.Name) })

@@ -86,7 +86,7 @@ func (d *definitions) record(tx *scan.Transaction, e scan.Effect) {
 
 // recordKept remembers DDL that has kept the columns.
 func (d *definitions) recordKept(at binlog.Position, e scan.Effect) {
-	columns := len(e.Alter.Added) + len(e.Alter.Redefined)
+	columns := len(e.Alter.Added) + len(e.Alter.Redefined) + len(e.Alter.NewDefault)
 	for _, n := range e.Tables {
 		n = folded(n.Schema, n.Table)
 		if columns == 0 || d.kept[n][at] != nil {
@@ -104,6 +104,7 @@ func (d *definitions) since(e *scan.Event) (s schema.Since) {
 	for at, a := range d.kept[folded(e.Table.Schema, e.Table.Name)] {
 		if at.After(e.Position) {
 			s.Added, s.Redefined = append(s.Added, a.Added...), append(s.Redefined, a.Redefined...)
+			s.NewDefault = append(s.NewDefault, a.NewDefault...)
 		}
 	}
 	return s

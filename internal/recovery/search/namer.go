@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
+	"kingbus/internal/mysql/schema"
 	"kingbus/internal/storage/scan"
 )
 
@@ -55,9 +56,9 @@ func (n *Namer) Name(tx *scan.Transaction, e *scan.Event) (out Naming) {
 	return out
 }
 
-// Added returns the columns that ALTER TABLE has added to the table of a rows event since. Call it after
+// Since returns the columns that ALTER TABLE has added or changed in the table of a rows event since. Call it after
 // reading the table's definition.
-func (n *Namer) Added(e *scan.Event) ([]string, error) {
+func (n *Namer) Since(e *scan.Event) (schema.Since, error) {
 	r := n.run
 	if name := folded(e.Table.Schema, e.Table.Name); !r.defs.used[name] && n.failed == nil {
 		if r.CatchUp != nil {
@@ -65,7 +66,7 @@ func (n *Namer) Added(e *scan.Event) ([]string, error) {
 		}
 		r.defs.used[name], n.failed = true, r.readLater()
 	}
-	return r.defs.since(e).Added, n.failed
+	return r.defs.since(e), n.failed
 }
 
 // Close releases the Namer. It is idempotent.

@@ -39,9 +39,8 @@ func (j *job) fit(ctx context.Context, s *shape, e *scan.Event) (err error) {
 		return err
 	}
 	if len(s.layout.Columns) < len(s.def.Columns) {
-		added, err := j.names(ctx).Added(e)
-		if err == nil {
-			err = s.def.Widen(s.layout, added)
+		if s.since, err = j.names(ctx).Since(e); err == nil {
+			err = s.def.Widen(s.layout, s.since.Added)
 		}
 		if err != nil {
 			return err
@@ -77,7 +76,7 @@ func (j *job) checkAdded(s *shape, kind rows.Change) error {
 				"If the table has triggers, give --new-table instead, to get the old rows as a new table")
 		}
 		if kind == rows.Insert && !c.Generated {
-			j.compareAdded(s.table, c)
+			j.compareAdded(s, c)
 		}
 		if inserts && !c.Generated {
 			j.warn("%s has got the column %s since. The rows that come back get its default", s.table, c.Name)
@@ -88,15 +87,16 @@ func (j *job) checkAdded(s *shape, kind rows.Change) error {
 
 // compareAdded handles a column that was added to rows which the script deletes. The binlog lacks the values that
 // these rows have got there.
-func (j *job) compareAdded(t *table, c *schema.Column) {
-	if hasDefaultSQL(c) == "" || slices.Contains(j.req.Despite, DoubtAdded) {
+func (j *job) compareAdded(s *shape, c *schema.Column) {
+	t := s.table
+	if hasDefaultSQL(c) == "" || !s.since.KeptDefault(c) || slices.Contains(j.req.Despite, DoubtAdded) {
 		j.doubt(DoubtAdded, "%s has got the column %s since. The script cannot compare it, so it also deletes rows in "+
 			"which only that column is written from now on", t, c.Name)
 		return
 	}
 	t.comparesAdded = true
-	j.warn("%s has got the column %s since, so the script takes a row for changed unless it has the default there. "+
-		"If that default was changed or dropped, add --despite %s", t, c.Name, DoubtAdded)
+	j.warn("%s has got the column %s since, so the script takes a row for changed unless it has the default there",
+		t, c.Name)
 }
 
 // hasDefaultSQL returns the condition that a column has the value which ADD COLUMN gives it, or "" if that is unknown.

@@ -107,6 +107,8 @@ type shape struct {
 	body []byte
 	// unproven has the columns whose type the event describes only in part, in lower case.
 	unproven []string
+	// since has the later changes of the columns, if any were added.
+	since schema.Since
 	// stored has the columns that are not generated.
 	stored []int
 	// digestSQL is the expression for the digest of a row.

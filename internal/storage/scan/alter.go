@@ -8,6 +8,8 @@ type Alter struct {
 	Added []string
 	// Redefined has the columns whose type may have changed.
 	Redefined []string
+	// NewDefault has the other columns whose default may have changed.
+	NewDefault []string
 }
 
 // notColumns has the reserved words after ADD and DROP that begin something other than a column.
@@ -53,6 +55,12 @@ func (p *parser) clause(a *Alter) bool {
 	switch {
 	case p.Accept("ADD"):
 		return p.addition(a)
+	case p.IsWord(0, "ALTER") && !p.IsWord(1, notColumns...):
+		p.Next()
+		p.Accept("COLUMN")
+		p.Accept("IF EXISTS")
+		a.NewDefault = append(a.NewDefault, p.name())
+		return p.skipClause()
 	case p.Accept("DROP"):
 		return p.IsWord(0, notColumns...) && p.skipClause()
 	case p.IsWord(0, "MODIFY", "CHANGE"):

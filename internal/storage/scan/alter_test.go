@@ -7,18 +7,19 @@ import (
 )
 
 func TestAlter(t *testing.T) {
-	const keeps, other = "&{[] []}", "<nil>"
+	const keeps, other = "&{[] [] []}", "<nil>"
 	many := strings.Repeat("ADD INDEX (a, b), ", 50)
 	for want, list := range map[string][]string{
 		keeps: {
-			"ADD INDEX (v)", "COMMENT 'x, DROP a'", "AUTO_INCREMENT = 5 ENGINE = InnoDB", "ALTER v SET DEFAULT (1)",
+			"ADD INDEX (v)", "COMMENT 'x, DROP a'", "AUTO_INCREMENT = 5 ENGINE = InnoDB", "ALTER INDEX v INVISIBLE",
 			"ADD PARTITION (PARTITION p VALUES LESS THAN (9))", "DROP PARTITION p, q", "NOWAIT FORCE", many + "FORCE",
 			"DROP KEY k, RENAME INDEX a TO b, LOCK=NONE", "/*!40000 DISABLE KEYS */", "DEFAULT CHARSET latin1",
 			"ADD CONSTRAINT f FOREIGN KEY (a, b) REFERENCES u (a, b)", "ADD VECTOR INDEX (v)",
 		},
-		"&{[a] []}":     {"ADD a INT", "add column if not exists `a` ENUM('x', 'y') FIRST", "ADD a INT AFTER b;"},
-		"&{[a key] []}": {"ADD (a DECIMAL(5, 2), KEY (a), `key` INT)", "ADD a INT, ADD `key` INT, ALGORITHM=INSTANT"},
-		"&{[] [a]}":     {"MODIFY a BIGINT", "CHANGE COLUMN a A INT COMMENT 'first'"},
+		"&{[a] [] []}":     {"ADD a INT", "add column if not exists `a` ENUM('x', 'y') FIRST", "ADD a INT AFTER b;"},
+		"&{[a key] [] []}": {"ADD (a DECIMAL(5, 2), KEY (a), `key` INT)", "ADD a INT, ADD `key` INT, LOCK=NONE"},
+		"&{[] [] [a]}":     {"ALTER a SET DEFAULT (1)", "ALTER COLUMN `a` DROP DEFAULT, ALGORITHM=INSTANT"},
+		"&{[] [a] []}":     {"MODIFY a BIGINT", "CHANGE COLUMN a A INT COMMENT 'first'"},
 		other: {
 			"DROP a", "DROP `key`", "DROP COLUMN a, ADD a INT", "MODIFY a INT AFTER b", "MODIFY a INT FIRST",
 			"CHANGE a b INT", "RENAME COLUMN a TO b", "RENAME u", "CONVERT TO CHARACTER SET latin1", many + "DROP a",

@@ -83,9 +83,7 @@ func (s *site) testLateAdded(t *testing.T) {
 	s.example(t, "default changed", orders, func(e *example) {
 		c, mistake := client{via: viaStdin}, e.write("INSERT INTO orders VALUES (4, 'four', 0)")
 		e.write("ALTER TABLE orders ADD n INT NOT NULL DEFAULT 5; ALTER TABLE orders ALTER n DROP DEFAULT")
-		r, script := e.undo(e.T, c.args(mistake)...)
-		names(e.T, r, "add --despite added")
-		names(e.T, e.run(e.T, c, script), "has a value in a new column")
+		e.refused(e.T, c.args(mistake, "--skip-changed"), "cannot compare it", "--despite added")
 		e.apply(e.T, c, e.script(e.T, c.args(mistake, "--despite=added")...))
 	})
 }
