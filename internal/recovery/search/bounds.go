@@ -231,7 +231,8 @@ func (r *run) older() []Note {
 		return nil
 	}
 	st := r.Binlog.Status()
-	first := st.Files[0] // its time may be known only since ReadBack
+	// The time of that file may be known only since ReadBack.
+	first := st.Files[0]
 	number, _ := strconv.Atoi(first.Name[strings.LastIndexByte(first.Name, '.')+1:]) // a name ends with its number
 	if r.since.IsZero() && number == 1 && st.Purged.IsEmpty() {
 		return nil
