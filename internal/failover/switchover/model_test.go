@@ -563,7 +563,8 @@ func (w *world) operate(ctx context.Context) {
 			leader.runner.fleet.Store.TakeOver(limit, m.Server) == nil {
 			w.locked(func() {
 				if m.readOnly && w.machine(followedIn(w.settings).Server) != m {
-					m.executed, m.waiting, m.client, m.torn = w.stored, gtid.Set{}, 0, false
+					m.replaceBinlog(w.stored)
+					m.waiting, m.client, m.torn = gtid.Set{}, 0, false
 				}
 			})
 			w.acceptHoles(limit, m)

@@ -82,12 +82,21 @@ func (w *world) rebuilt() (source *machine, others []*machine) {
 		if m == source {
 			continue
 		}
-		m.executed, m.waiting, m.client = w.stored, gtid.Set{}, 0
+		m.replaceBinlog(w.stored)
+		m.waiting, m.client = gtid.Set{}, 0
 		m.replica, m.replicating, m.readOnly, m.startsReadOnly = true, true, true, true
 		m.semiSync, m.readOnlySessions = false, false
 		others = append(others, m)
 	}
 	return source, others
+}
+
+// replaceBinlog is what a rebuild or a rewind does to the GTIDs. No file lists the removed ones any more.
+func (m *machine) replaceBinlog(executed gtid.Set) {
+	m.executed = executed
+	for i := range m.files {
+		m.files[i] = executed
+	}
 }
 
 // busy changes the source several times while applications commit all the time.

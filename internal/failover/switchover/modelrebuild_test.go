@@ -140,10 +140,8 @@ func (m *machine) clone() {
 			m.cloning = false
 			if !m.failsCopy {
 				uuid, _ := gtid.ParseUUID(m.UUID)
-				m.executed, m.torn, m.last = w.stored, false, w.stored.Last(gtid.SID{UUID: uuid}).GNO
-				for i := range m.files {
-					m.files[i] = m.executed
-				}
+				m.replaceBinlog(w.stored)
+				m.torn, m.last = false, w.stored.Last(gtid.SID{UUID: uuid}).GNO
 				m.copied()
 				m.restart()
 			}

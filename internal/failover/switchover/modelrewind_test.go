@@ -68,12 +68,10 @@ func (e engine) Reset(
 		return nil
 	}, func(m *machine) error {
 		if m.torn {
-			m.executed, m.torn, m.unaided = p.Keep, false, gtid.Set{}
+			m.replaceBinlog(p.Keep)
+			m.torn, m.unaided = false, gtid.Set{}
 			uuid, _ := gtid.ParseUUID(m.UUID)
 			m.last = p.Keep.Last(gtid.SID{UUID: uuid}).GNO // it uses the GTIDs again
-			for i := range m.files {
-				m.files[i] = p.Keep
-			}
 		}
 		return nil
 	})
