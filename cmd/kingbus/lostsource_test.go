@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"kingbus/internal/admin/api"
 	"kingbus/test/kit/mysqltest"
@@ -16,6 +18,7 @@ import (
 type gate struct {
 	addr    string
 	running sync.WaitGroup
+	slow    atomic.Bool // a new connection waits, as at a distant or busy source
 
 	mu      sync.Mutex
 	changed *sync.Cond
@@ -61,6 +64,9 @@ func (g *gate) serve(c net.Conn, behind string) {
 	defer c.Close()
 	if !g.pass(c) {
 		return
+	}
+	if g.slow.Load() {
+		time.Sleep(600 * time.Millisecond)
 	}
 	s, err := net.Dial("tcp", behind)
 	if err != nil {
@@ -256,8 +262,12 @@ func (c *gated) cutOffLeader() (next *member) {
 }
 
 // cutOffNextLeader separates the new leader from the source, too. Leadership must not move again so
-// soon, and the status must say why.
+// soon, and the status must say why. A slow login of a voter makes no exception.
 func (c *gated) cutOffNextLeader(leader *member) {
+	for _, g := range c.gates {
+		g.slow.Store(true)
+		defer g.slow.Store(false)
+	}
 	c.gates[leader.name].set(shut)
 	leader.awaitStatus("the reason why leadership stays", func(st api.Status) bool {
 		return strings.Contains(st.Source.NextStep, "leadership has just moved")

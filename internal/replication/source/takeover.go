@@ -39,9 +39,14 @@ const LockedAdvice = "logins at the source hang, and no node has a session left.
 // MayBeLocked reports whether LockedAdvice applies to this node.
 func (p *Puller) MayBeLocked() bool {
 	src := p.cfg.Stream.Status().Source
-	_, _, installed := instance.Of(src.Variables, false).SemiSyncWords() // it may have been enabled since
-	return CanBlockLogins(src) && installed &&
+	return CanBlockLogins(src) && mayAwaitAcks(src) &&
 		p.cfg.Dialer.Hangs(net.JoinHostPort(p.cfg.Host, strconv.Itoa(int(p.cfg.Port))))
+}
+
+// mayAwaitAcks reports whether a source has the semi-sync plugin. It may have been enabled since the last link.
+func mayAwaitAcks(src stream.Source) bool {
+	_, _, installed := instance.Of(src.Variables, false).SemiSyncWords()
+	return installed
 }
 
 // connect sets the connection of the link. It prefers a new one, which has the present password and the
@@ -153,10 +158,14 @@ func (p *Puller) Reach(ctx context.Context, first time.Duration) (locked bool, e
 	defer cancel()
 	probed := make(chan error, 1)
 	go func() { probed <- p.Probe(ctx, first) }()
+	var late <-chan time.Time // a source without semi-sync keeps no locks, so its login is only slow
+	if mayAwaitAcks(p.cfg.Stream.Status().Source) {
+		late = time.After(lockedAfter)
+	}
 	select {
 	case err = <-probed:
 		locked = IsSilent(err) && p.cfg.Standby.replies(ctx)
-	case <-time.After(lockedAfter):
+	case <-late:
 		if locked = p.cfg.Standby.replies(ctx); locked {
 			cancel()
 		}

@@ -91,7 +91,7 @@ func TestStandbyOutlastsPuller(t *testing.T) {
 
 // TestReach: only a reply of the standby session shows that a source without logins is not lost.
 func TestReach(t *testing.T) {
-	const first = 2 * time.Second
+	const first, semiSync = 2 * time.Second, "rpl_semi_sync_source_enabled"
 	for name, tc := range map[string]struct {
 		fault        func(*crowd)
 		locked, lost bool
@@ -99,12 +99,18 @@ func TestReach(t *testing.T) {
 	}{
 		"healthy": {func(*crowd) {}, false, false, 0},
 		"locked":  {func(c *crowd) { c.lock("") }, true, false, lockedAfter},
+		"slow, without semi-sync": {func(c *crowd) {
+			delete(c.m.source.Variables, semiSync)
+			c.lock("")
+			time.AfterFunc(2*lockedAfter, c.locks.release)
+		}, false, false, 2 * lockedAfter},
 		"no port": {func(c *crowd) { _ = c.ln.Close() }, true, false, 0},
 		"frozen":  {func(c *crowd) { c.lock(""); c.muted.Store(true) }, false, true, first},
 		"killed":  {func(c *crowd) { _ = c.ln.Close(); c.hangUp() }, false, true, 0},
 	} {
 		runBubble(t, name, func(t *testing.T) {
 			c := newCrowd(t)
+			c.m.source.Variables[semiSync] = "ON"
 			p := c.start(1)
 			tc.fault(c)
 			began := time.Now()
