@@ -16,7 +16,8 @@ func (s *Server) beginEmergency(
 	}
 	record, err := s.cfg.Emergency(ctx, ask)
 	if err != nil {
-		return routing.EmergencyRecord{}, "", &failure{code: api.CodeConflict, err: err}
+		// Each refusal has its own way on. Without a majority, the usual advice of a conflict does not help.
+		return routing.EmergencyRecord{}, "", &failure{api.CodeConflict, err, "do what the error says"}
 	}
 	if ask.DryRun {
 		return record, "", nil
