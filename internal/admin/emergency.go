@@ -17,7 +17,7 @@ func (s *Server) beginEmergency(
 	record, err := s.cfg.Emergency(ctx, ask)
 	if err != nil {
 		// Each refusal has its own way on. Without a majority, the usual advice of a conflict does not help.
-		return routing.EmergencyRecord{}, "", &failure{api.CodeConflict, err, "do what the error says"}
+		return routing.EmergencyRecord{}, "", &failure{api.CodeConflict, err, "see docs/outage/majority-lost.md"}
 	}
 	if ask.DryRun {
 		return record, "", nil

@@ -30,7 +30,7 @@ func emergencyNext(f Facts) string {
 
 // inEmergency returns the verdict of a node that forwards without a majority.
 func inEmergency(f Facts, l *Leaderless) Verdict {
-	next := "start kingbus on the other nodes. If that is not possible, see `kingbus recover --help`"
+	next := "start kingbus on the other nodes. If they are lost for good, see `kingbus recover --help`"
 	f.Emergency = true
 	v := withoutLeader(f, l)
 	v.Writes = Writes{

@@ -215,7 +215,7 @@ func withoutLeader(f Facts, l *Leaderless) Verdict {
 	ended := v.Writes
 	cause := "kingbus has no majority without " + list(l.Down)
 	v.Writes = unacknowledged(f, cause, "start kingbus on "+list(l.Down)+", for example with "+
-		"`systemctl start kingbus`. If that is not possible, see `kingbus recover --help`")
+		"`systemctl start kingbus`. If they are lost for good, see `kingbus recover --help`")
 	v.Writes.Command = "systemctl start kingbus"
 	if f.Ending != EndUnknown || f.Switching {
 		v.Writes.Code, v.Writes.Text = WritesBlocked, cmp.Or(ended.Ending, ended.Text)+", and "+cause

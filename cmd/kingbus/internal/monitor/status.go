@@ -120,7 +120,7 @@ func writeStatus(out io.Writer, st api.Status) error {
 	}
 	row("", "")
 	if len(st.Replicas) == 0 {
-		row("replicas", "none connected")
+		row("replicas", "none connected to this node")
 	} else {
 		row("replicas", "%d", len(st.Replicas))
 		printWaits(row.all, st.SemiSync)

@@ -42,7 +42,7 @@ func TestTurnedAwayShown(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = `
-replicas       none connected
+replicas       none connected to this node
   mysqld at 10.0.0.7:41000, server id 7: STOPPED by error 1236, refused once, 1m ago
     equal ids?[2J
   r2 at 10.0.0.8:41000, server id 8: reconnects, refused 60 times in 1h0m, last just now
