@@ -134,6 +134,9 @@ func (s *lacking) unloggedImport(backUp bool) {
 		s.Errorf("got %+v, want %q", m, want)
 	}
 	rig.Wants(s.T, s.finding(health.MissingTables, true).Line(), want[0], "`kingbus server compare db2`")
+	// A dry run has little time. With so many tables, it may list only a part of what was accepted.
+	s.query(s.source, "DROP DATABASE IF EXISTS a_many")
+	s.awaitReplica(s.replica)
 	wait.For(s, "the warning of the dry run", func() error {
 		out, err := s.node.Run("source", "switch", "db2", "--dry-run", "--strict")
 		return wait.That(err != nil && strings.Contains(out, want[0]), "got %v: %s", err, out)

@@ -84,6 +84,7 @@ func (s *site) live() {
 	}
 	s.goBack(newest, fork)
 	s.query(s.source, statement)
+	s.awaitArchive() // on MariaDB, a moment before the link has caught up has a doubt
 
 	stop = s.load()
 	note(newest, max(1, share))
