@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -41,15 +42,19 @@ func TestUndoClick(t *testing.T) {
 }
 
 // undoClick searches for a deleted row, runs the printed command, and then the script. If that command refuses, it runs
-// the command that the refusal prints. It returns the last command.
-func (s *site) undoClick(table string) string {
+// the command that the refusal prints. It returns the last command. code is the exit code of the search.
+func (s *site) undoClick(table string, code int) string {
 	t, dir := s.T, s.T.TempDir()
 	s.awaitProgress()
 	// On a busy machine, an application can need more than the default pause between two commits.
 	found, err := s.Shell(dir, "kingbus binlog search --table "+table+" --kind delete --since 1h --pause 30s "+
 		"--config "+s.Nodes["n1"].Config)
-	if err != nil || !strings.Contains(found, "1 transaction matches") {
-		t.Fatalf("the search has not found just the mistake: %v", err)
+	exit, failed := errors.AsType[*exec.ExitError](err)
+	if (err != nil || code != 0) && (!failed || exit.ExitCode() != code) {
+		t.Fatalf("the search has ended with %v, want the exit code %d", err, code)
+	}
+	if !strings.Contains(found, "1 transaction matches") {
+		t.Fatal("the search has not found just the mistake")
 	}
 	command := rig.ReadAdvice(t, found).Choose("kingbus undo").Commands[0]
 	if refusal, err := s.Shell(dir, command); err != nil {
@@ -128,7 +133,7 @@ func (s *site) undoUser(w apptest.WordPress) {
 		s.T.Fatalf("the deleted user still has the posts %s", left)
 	}
 
-	s.undoClick("wordpress.wp_users")
+	s.undoClick("wordpress.wp_users", 0)
 	s.wantRows(s.rows("wordpress", tables...), before)
 	w.Admin(http.MethodGet, route, "", http.StatusOK)
 	if got := w.Admin(http.MethodGet, posts, "", http.StatusOK); string(got) != string(shown) {
@@ -170,7 +175,8 @@ func (s *site) undoHost(z apptest.Zabbix) {
 		return wait.That(errors.Is(err, apptest.ErrRejected), "the result is %v", err)
 	}))
 
-	if command := s.undoClick("zabbix.hosts"); !strings.Contains(command, "--restore-cascades") {
+	const incomplete = 8 // hosts refer to hosts, so a cascade may have deleted more than the binlog shows
+	if command := s.undoClick("zabbix.hosts", incomplete); !strings.Contains(command, "--restore-cascades") {
 		t.Errorf("`%s` has taken no rows from the backup", command)
 	}
 	s.wantRows(s.rows("zabbix", tables...), before)

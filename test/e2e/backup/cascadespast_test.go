@@ -80,6 +80,8 @@ func (u *undoer) clickInBank() {
 	}
 	refusal := u.refused(strings.Fields(printed[1]), "add --restore-cascades")
 	u.Logf("%s\n%s\n%s", found, refusal, rig.ReadAdvice(u.T, refusal).First().Follow(u.kingbus, nil))
+	_, script, _ := strings.Cut(printed[1], " --out ")
+	u.must(os.Rename(filepath.Join(u.dir, script), filepath.Join(u.dir, "undo.sql")))
 	u.runScript()
 	if wrong := difference(u.dump("bank", tables...), want); len(wrong) > 0 {
 		u.Errorf("wrong rows: %q", wrong)
