@@ -184,8 +184,15 @@ func (u *unattended) whyLeft(old *mysqltest.Instance) string {
 	return ""
 }
 
-// repair does what the messages tell an operator.
+// repair does what the messages tell an operator, and waits until the cluster is protected again.
 func (u *unattended) repair(old *mysqltest.Instance) {
+	u.t.Helper()
+	u.rejoin(old)
+	u.awaitProtection()
+}
+
+// rejoin rewinds a former source, or else rebuilds it.
+func (u *unattended) rejoin(old *mysqltest.Instance) {
 	u.t.Helper()
 	n := u.c.AwaitLeader()
 	if out, err := n.Run("server", "rejoin", old.Name, "--rewind"); err != nil {
@@ -198,7 +205,6 @@ func (u *unattended) repair(old *mysqltest.Instance) {
 			u.must(os.RemoveAll(filepath.Join(u.c.Dir, old.Name+"-surplus.binlog")))
 		}
 	}
-	u.awaitProtection()
 }
 
 // playDoubts has cases that must not heal.
@@ -252,8 +258,9 @@ func (u *unattended) playDoubts() {
 		"WHERE state = 'User sleep' AND info LIKE 'UPDATE d.legacy%'", "1")
 	u.crash(old)
 	left(old, "d.legacy")
-	u.repair(old)
+	u.rejoin(old) // until the finding ends, it blocks a switchover to that server
 	rig.Execute(u.t, u.source(), "DROP TABLE d.legacy")
 	n := u.c.AwaitLeader()
 	checked{t: u.t, node: n}.adviceFor("crashed_tables").Choose("accept").Follow(n.Insisting(), nil)
+	u.awaitProtection()
 }
