@@ -180,6 +180,7 @@ func (b *backupTests) test(ctx context.Context, r restorer.Request) (t restorer.
 	p.DoubtIf(len(t.Warnings) > 0, cli.HasWarnings)
 	p.DoubtIf(t.Alone != "" && !r.CatchUp, "the backup was tested without the binlog")
 	b.unchecked = errors.Join(b.unchecked, uncheckedBy(t, since))
+	b.trouble = errors.Join(b.trouble, restorer.RecordTest(ctx, from, t)) // first, because it can end a doubt
 	if t.Passed() && !r.CatchUp {
 		doubts, err := restorer.DoubtsOf(ctx, from, t.Backup)
 		b.doubts, b.trouble = backupReasons(doubts...), errors.Join(b.trouble, err)
@@ -195,7 +196,7 @@ func (b *backupTests) test(ctx context.Context, r restorer.Request) (t restorer.
 				cli.Printable(cmp.Or(t.Cause, t.Failure))))
 	}
 	b.failed = errors.Join(b.failed, verdict)
-	b.trouble = errors.Join(b.trouble, restorer.RecordTest(ctx, from, t), printTested(b.out, t))
+	b.trouble = errors.Join(b.trouble, printTested(b.out, t))
 	return t, nil
 }
 
