@@ -162,7 +162,7 @@ func (r *readers) await(server *mysqltest.Instance) *appSession {
 // faults checks the page's promises and limits. At the end, the servers have their roles again.
 func (r *readers) faults(source, replica *mysqltest.Instance) {
 	t, c := r.t, r.pools.cluster
-	c.Nodes["n3"].Insist(strings.Fields(printed(t, readersPage, `config set \S+`))...)
+	c.Nodes["n3"].Insist(strings.Fields(printed(t, readersPage, `config set replica-max-lag=\w+`))...)
 	rig.Execute(t, source, "CREATE TABLE shop.own (id INT PRIMARY KEY)")
 	r.ownWrites(replica)
 
