@@ -69,7 +69,7 @@ func TestSurface(t *testing.T) {
 // announcedChanges returns the exceptions in changed.txt. It requires that the upgrade steps name each of them.
 func announcedChanges(t *testing.T) (changed []string) {
 	t.Helper()
-	_, steps, _ := strings.Cut(string(read(t, "../../docs/upgrade-steps.md")), "\n## Steps for ")
+	_, steps, _ := strings.Cut(string(read(t, "../../docs/upgrade-steps.md")), "\n## Steps for 0.10.0")
 	steps, _, _ = strings.Cut(steps, "\n## ")
 	for _, line := range surfaceLines(t, "changed.txt") {
 		exception, words, _ := strings.Cut(line, " => ")

@@ -13,7 +13,7 @@ import (
 
 // version is the number of this release. The Makefile reads this line for the package, the image and
 // the chart. `make build VERSION=…` replaces the value.
-var version = "0.10.0"
+var version = "0.11.0"
 
 // buildInfo is what `kingbus version` prints.
 type buildInfo struct {
