@@ -85,5 +85,6 @@ func Variables() []Variable {
 		{Name: "kingbus_source_tls", Since: Permissions},
 		{Name: "kingbus_archive_unencrypted", Since: Permissions},
 		{Name: "kingbus_source_syncs", Since: 10},
+		{Name: "kingbus_primary_accept_window", Since: 13},
 	}
 }

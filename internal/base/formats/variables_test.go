@@ -30,8 +30,9 @@ func TestVariables(t *testing.T) {
 			"kingbus_hidden_statement_tables",
 		},
 		10: {"kingbus_source_syncs"},
+		12: {"kingbus_source_tls", "kingbus_archive_unencrypted"},
 	}
-	const lastReleased = 11
+	const lastReleased = 12
 	for format, names := range released {
 		for _, name := range names {
 			same := func(v formats.Variable) bool { return v.Name == name && v.Since == format && v.IgnoredBy == "" }

@@ -1,7 +1,7 @@
 package formats
 
 // Newest is the newest data format that this kingbus writes.
-const Newest = 12
+const Newest = 13
 
 // Oldest is the oldest data format that this kingbus writes, which is that of 0.9.0. A node reads all older ones, but
 // runs only Raft until its cluster has this format. So only later formats need a check before a feature is used.
@@ -50,5 +50,6 @@ func Versions() []Version {
 		{10, "nothing. Every node knows the settings that are marked with 10"},
 		{11, "nothing. Every node knows the settings that are marked with 11"},
 		{12, "nothing. Every node knows the settings that are marked with 12"},
+		{13, "nothing. Every node knows the settings that are marked with 13"},
 	}
 }

@@ -70,6 +70,7 @@ var samples = map[string]string{
 	"source":                          "mysql://u@h:3",
 	"source-tls":                      "verify-identity",
 	"archive-unencrypted":             "true",
+	"primary-accept-window":           "true",
 	"source-tls-ca":                   "a",
 	"source-tls-cert":                 "b",
 	"source-tls-key":                  "c",

@@ -65,6 +65,8 @@ type Values struct {
 	LeaderPlacement string
 	// PrimaryNetworks are the clients that primary-listen admits, for input.ParseNetworks. "" is not set.
 	PrimaryNetworks string
+	// PrimaryAcceptWindow lets primary-listen pass quick responses without a question to the source.
+	PrimaryAcceptWindow bool
 	// SourceTLS says how MySQL servers must prove who they are.
 	SourceTLS SourceTLS
 	// ArchiveUnencrypted allows a new archive without a key.
@@ -116,7 +118,8 @@ const (
 // Definitions returns all variables.
 func Definitions() []Definition {
 	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), steering(),
-		rejoin(), sourceSyncs(), placement(), reads(), networks(), loopback(), hiddenStatements(), plainText())
+		rejoin(), sourceSyncs(), placement(), reads(), networks(), window(), loopback(), hiddenStatements(),
+		plainText())
 }
 
 // retention returns the variables that define which binlog files are removed.

@@ -12,6 +12,7 @@ import "kingbus/internal/mysql/binlog"
 var eventTypes = []binlog.Types{
 	11: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	12: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
+	13: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 }
 
 // typesOf returns the event types of a cluster format. 0 stands for the newest format that this

@@ -134,6 +134,7 @@ func serverChanges() []Change {
 		{Command: "config set primary-networks=0.0.0.0/0,::/0"},
 		{Command: "config set source-tls=preferred", Needs: 12},
 		{Command: "config set archive-unencrypted=true", Needs: 12},
+		{Command: "config set primary-accept-window=true", Needs: 13},
 		{Command: "config set inject-empty=true"},
 		{Command: "config set source-syncs=innodb"},
 		{Command: "config set hidden-statement-tables=ops.beat"},
