@@ -1,7 +1,8 @@
 // Command tier runs the tests behind `make test`, `make test-all`, `make versions` and `make soak`.
 //
 // It knows no test by name. Its first pass runs all packages in a fast tier, and Go caches the results.
-// In this pass, each test reports what it needs (test/kit/need). The later passes are planned from that.
+// In this pass, each test reports what it needs (test/kit/need). The later passes are planned from that,
+// and run only what the first one has skipped or shortened.
 //
 // Run it in the root of the repository.
 package main
@@ -39,6 +40,7 @@ type options struct {
 	timeout  time.Duration
 	soak     time.Duration
 	random   bool
+	race     bool
 	versions string
 	list     string
 	shard    shard
@@ -51,6 +53,7 @@ func main() {
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "limit for the tests of one package")
 	flag.DurationVar(&o.soak, "soak", time.Hour, "time for the random part of a soak")
 	flag.BoolVar(&o.random, "random", false, "run only the random part of a soak")
+	flag.BoolVar(&o.race, "race", false, "\"smoke\" uses the race detector as \"all\" does, which then reuses the results")
 	flag.StringVar(&o.versions, "versions", "", "run the tests with servers that match this `regexp` with each"+
 		" version, instead of those that declare it")
 	flag.StringVar(&o.list, "list", "", "write the name, the result and the seconds of each test to this `file`")
@@ -81,18 +84,18 @@ func run(ctx context.Context, command string, o options, out io.Writer) error {
 	r := &runner{options: o, out: out, results: newResults(), began: time.Now()}
 	switch command {
 	case "smoke":
-		r.run(ctx, smokePass())
+		r.runFirst(ctx, smokePackages, o.race)
 	case "all":
 		if err := checkMachine(out); err != nil {
 			return err
 		}
-		if r.run(ctx, firstPass()) {
+		if raced, passed := r.runFirst(ctx, allPackages, true); passed {
 			older := planVersions(r.results, olderVersions[:1], versioned, need.AttrEachVersion)
-			r.runShard(ctx, append(planRest(r.results), older...))
+			r.runShard(ctx, append(planRest(r.results, raced), older...))
 			r.results.reportSkipped(out, inCI())
 		}
 	case "versions":
-		if r.run(ctx, firstPass()) {
+		if r.run(ctx, firstPass(allPackages)) {
 			older := planVersions(r.results, olderVersions, versioned, need.AttrEachVersion, need.AttrMoreVersions)
 			r.runAll(ctx, older)
 		}

@@ -20,20 +20,24 @@ type job struct {
 	race    bool
 	servers int      // number of its tests that start servers
 	command []string // runs instead of `go test`
+
+	simulation bool // its tests run in virtual time, so the job can leave the CPUs to others
 }
 
-// firstPass runs all packages. It has no -count=1, so Go repeats only the packages that have changed. With a larger
-// heap, the compiler and the simulations spend less time on garbage collection.
-func firstPass() job {
-	return job{pkg: "./...", env: []string{need.Variable + "=" + need.TierSmoke, "GOGC=400", "GOMEMLIMIT=2GiB"}}
-}
+// The packages of a first pass. smokePackages omits the tests of our test tools, and the end-to-end packages, which
+// would be compiled with a browser's driver only to skip their tests.
+const (
+	allPackages   = "./..."
+	smokePackages = "./cmd/kingbus/... ./docs/... ./internal/... ./packaging/... ./test/smoke/..."
+)
 
-// smokePass is the part of the first pass that tests the product. It omits the tests of our test tools, and the
-// end-to-end packages, which would be compiled with a browser's driver only to skip their tests.
-func smokePass() job {
-	j := firstPass()
-	j.pkg = "./cmd/kingbus/... ./docs/... ./internal/... ./packaging/... ./test/smoke/..."
-	return j
+// firstPass runs packages in a fast tier. It has no -count=1, so Go repeats only the packages that have changed. With
+// a larger heap, the compiler and the simulations spend less time on garbage collection.
+func firstPass(packages ...string) job {
+	return job{
+		pkg: strings.Join(packages, " "),
+		env: []string{need.Variable + "=" + need.TierSmoke, "GOGC=400", "GOMEMLIMIT=2GiB"},
+	}
 }
 
 // pattern returns the value of -run for tests and subtests.
@@ -45,19 +49,24 @@ func pattern(names []string) string {
 	return strings.Join(each, "|")
 }
 
-// plan returns a job like the model for each package that has selected tests. The jobs run in the tier
-// all, unless the model names another one.
+// plan returns a job like the model for each package that has selected tests, and another one for its simulations.
+// The jobs run in the tier all, unless the model names another one.
 func plan(r *results, model job, selected func(testID, *test) bool) []job {
-	jobs := map[string]job{}
+	type key struct {
+		pkg        string
+		simulation bool
+	}
+	jobs := map[key]job{}
 	for _, id := range r.sorted() {
 		t := r.tests[id]
 		if !selected(id, t) {
 			continue
 		}
-		j, ok := jobs[id.pkg]
+		k := key{id.pkg, t.needs[need.AttrSimulation]}
+		j, ok := jobs[k]
 		if !ok {
 			j = model
-			j.pkg = id.pkg
+			j.pkg, j.simulation = k.pkg, k.simulation
 			j.flags = append([]string{"-count=1"}, model.flags...)
 			j.env = append([]string{need.Variable + "=" + need.TierAll}, model.env...)
 		}
@@ -65,25 +74,44 @@ func plan(r *results, model job, selected func(testID, *test) bool) []job {
 		if r.tests[id.top()].below[need.AttrServers] {
 			j.servers++
 		}
-		jobs[id.pkg] = j
+		jobs[k] = j
 	}
 	return slices.SortedFunc(maps.Values(jobs), func(a, b job) int {
 		return cmp.Or(
 			cmp.Compare(b.servers, a.servers),
 			cmp.Compare(len(b.tests), len(a.tests)),
 			cmp.Compare(a.pkg, b.pkg),
+			slices.Compare(a.tests, b.tests),
 		)
 	})
 }
 
-// planRest returns the jobs that complete the first pass. A test runs with the race detector, unless it
-// declares otherwise. Then it runs again only if the first pass has skipped or shortened it.
-func planRest(r *results) []job {
+// planUnraced returns the jobs of the first pass for the tests that have declined the race detector. It forgets their
+// skips, because only those jobs can show whether the fast tier runs them whole.
+func planUnraced(r *results, raced []string) (jobs []job) {
+	tests := map[string][]string{}
+	for _, id := range r.sorted() {
+		if t := r.tests[id]; id == id.top() && slices.Contains(raced, id.pkg) && t.declinesRace() {
+			tests[id.pkg], t.skippedBelow = append(tests[id.pkg], id.name), false
+		}
+	}
+	for _, pkg := range slices.Sorted(maps.Keys(tests)) {
+		j := firstPass(pkg)
+		j.tests = tests[pkg]
+		jobs = append(jobs, j)
+	}
+	return jobs
+}
+
+// planRest returns the jobs for the tests that the first pass has skipped or shortened. In the raced packages, a test
+// runs with the race detector, unless it declares otherwise.
+func planRest(r *results, raced []string) []job {
 	plain := plan(r, job{label: "all"}, func(id testID, t *test) bool {
-		return id == id.top() && (t.below[need.AttrNoRace] || t.needs[need.AttrRaceInSoak]) && t.incomplete()
+		return id == id.top() && t.incomplete() && (t.declinesRace() || !slices.Contains(raced, id.pkg))
 	})
 	race := plan(r, job{label: "race", race: true}, func(id testID, t *test) bool {
-		return id == id.top() && !t.needs[need.AttrNoRace] && !t.needs[need.AttrRaceInSoak]
+		return id == id.top() && t.incomplete() && slices.Contains(raced, id.pkg) &&
+			!t.needs[need.AttrNoRace] && !t.needs[need.AttrRaceInSoak]
 	})
 	return append(plain, race...)
 }

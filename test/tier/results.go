@@ -36,6 +36,9 @@ type test struct {
 // incomplete reports whether a fast tier skips or shortens a part of the test.
 func (t *test) incomplete() bool { return t.skippedBelow || t.below[need.AttrLong] }
 
+// declinesRace reports whether the race detector must not run the test, or a part of it.
+func (t *test) declinesRace() bool { return t.below[need.AttrNoRace] || t.needs[need.AttrRaceInSoak] }
+
 // results collects the events of all passes. Its methods may be used from several goroutines.
 type results struct {
 	mu     sync.Mutex

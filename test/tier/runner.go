@@ -15,7 +15,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"kingbus/test/kit/wait"
 )
 
 // runner runs jobs, and prints what `go test` prints without -v.
@@ -36,10 +39,31 @@ func (r *runner) print(text string) {
 	fmt.Fprint(r.out, text)
 }
 
-// runAll runs jobs in their order, several at once. Tests with servers wait much, and the others compute.
-// So one worker prefers the others, which keeps the CPUs busy and the servers responsive.
-func (r *runner) runAll(ctx context.Context, jobs []job) {
+// runFirst runs the first pass, and reports whether it has passed. With race, the packages that have goroutines run
+// with the race detector, and it returns them. Each test runs once: a test that declines the detector skips itself,
+// and gets a job without it.
+func (r *runner) runFirst(ctx context.Context, patterns string, race bool) (raced []string, passed bool) {
+	if !race {
+		return nil, r.run(ctx, firstPass(patterns))
+	}
+	raced, others, err := listPackages(ctx, patterns)
+	if err != nil {
+		r.results.markBroken(err.Error())
+		return nil, false
+	}
+	passed = r.run(ctx, firstPass(others...))
+	j := firstPass(raced...)
+	j.label, j.race = "race", true
+	r.raceBuilt.Do(func() {}) // one job builds each package once
+	passed = r.run(ctx, j) && passed
+	return raced, r.runAll(ctx, planUnraced(r.results, raced)) && passed
+}
+
+// runAll runs jobs in their order, several at once, and reports whether all have passed. Tests with servers wait much,
+// and the others compute. So one worker prefers the others, which keeps the CPUs busy and the servers responsive.
+func (r *runner) runAll(ctx context.Context, jobs []job) bool {
 	var mu sync.Mutex
+	var failed atomic.Bool
 	next := func(servers bool) (j job, ok bool) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -55,11 +79,14 @@ func (r *runner) runAll(ctx context.Context, jobs []job) {
 	for w := range max(1, r.jobs) {
 		workers.Go(func() {
 			for j, ok := next(w > 0); ok; j, ok = next(w > 0) {
-				r.run(ctx, j)
+				if !r.run(ctx, j) {
+					failed.Store(true)
+				}
 			}
 		})
 	}
 	workers.Wait()
+	return !failed.Load()
 }
 
 // runShard runs the jobs of this machine's shard. Other shards answer for the tests that the first pass has
@@ -96,8 +123,15 @@ func (r *runner) command(ctx context.Context, j job) *exec.Cmd {
 	if j.race {
 		cgo = "CGO_ENABLED=1"
 	}
+	env := j.env
+	if j.simulation {
+		// Servers have timeouts in real time, so they get the CPUs first. A simulation may then wait long for its
+		// turn, which bubble must not take for a test that hangs.
+		argv = append([]string{"nice", "-n", "10"}, argv...)
+		env = append([]string{wait.Variable + "=10m"}, env...)
+	}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Env = append(append(os.Environ(), cgo), j.env...)
+	cmd.Env = slices.Concat(os.Environ(), []string{cgo}, env)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 10 * time.Second
 	return cmd

@@ -41,7 +41,7 @@ func soak(ctx context.Context, r *runner) error {
 	if err != nil {
 		return err
 	}
-	if !r.run(ctx, firstPass()) ||
+	if !r.run(ctx, firstPass(allPackages)) ||
 		!r.run(ctx, job{label: "build " + delayed, command: []string{"go", "run", "./test/delay", delayed}}) {
 		return nil
 	}

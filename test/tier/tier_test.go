@@ -70,9 +70,10 @@ func TestPlan(t *testing.T) {
 		jobs []job
 		want []string
 	}{
-		{planRest(r.results), []string{
-			"all: TestHuge TestMixed TestReal TestSized", "race: FuzzRead TestMixed TestServer TestUnit",
+		{planRest(r.results, []string{"p"}), []string{
+			"all: TestHuge TestMixed TestReal TestSized", "race: TestMixed TestServer",
 		}},
+		{planRest(r.results, nil), []string{"all: TestHuge TestMixed TestReal TestServer TestSized"}},
 		{planVersions(r.results, olderVersions, nil, need.AttrEachVersion), []string{
 			"mysql-8.0: TestReal/9.7", "mysql-8.4: TestReal/9.7",
 		}},
@@ -93,6 +94,47 @@ func TestPlan(t *testing.T) {
 	}
 	if got, want := pattern([]string{"TestA", "TestB/9.7"}), `^TestA$|^TestB$/^9\.7$`; got != want {
 		t.Errorf("pattern: got %s, want %s", got, want)
+	}
+}
+
+// TestEachTestOnce: the tests that decline the race detector run without it, and again only if that run was incomplete.
+func TestEachTestOnce(t *testing.T) {
+	r, _ := newRunner()
+	play(r, `pass TestUnit
+		attr TestPure no-race
+		skip TestPure
+		attr TestHeavy race-in-soak
+		skip TestHeavy
+		attr TestReal no-race
+		skip TestReal`)
+	if jobs := planUnraced(r.results, []string{"other"}); len(jobs) > 0 {
+		t.Errorf("a package that has run without the detector runs again: %q", describe(jobs))
+	}
+	raced := []string{"p"}
+	jobs := planUnraced(r.results, raced)
+	if got := describe(jobs); !slices.Equal(got, []string{": TestHeavy TestPure TestReal"}) || jobs[0].race {
+		t.Errorf("without the detector: got %+v", jobs)
+	}
+	play(r, "pass TestHeavy\npass TestPure\nattr TestReal servers\nskip TestReal")
+	if got := describe(planRest(r.results, raced)); !slices.Equal(got, []string{"all: TestReal"}) {
+		t.Errorf("the rest: got %q", got)
+	}
+}
+
+// TestSimulationsYield: simulations get a job of their own, and only that job has a lower priority.
+func TestSimulationsYield(t *testing.T) {
+	r, _ := newRunner()
+	play(r, `attr TestModel simulation
+		attr TestModel long
+		skip TestModel
+		attr TestReal servers
+		skip TestReal`)
+	var got []string
+	for _, j := range planRest(r.results, nil) {
+		got = append(got, r.command(t.Context(), j).Args[0]+" "+strings.Join(j.tests, " "))
+	}
+	if want := []string{"go TestReal", "nice TestModel"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

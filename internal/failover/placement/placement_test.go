@@ -112,6 +112,7 @@ func TestOperator(t *testing.T) {
 // during a switch or after a transfer, and comes to rest at the source.
 func TestHistories(t *testing.T) {
 	need.NoRace(t)
+	need.Simulation(t)
 	need.Long(t)
 	first := seed.Of(t)
 	for i := range uint64(*histories) {

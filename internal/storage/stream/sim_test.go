@@ -95,6 +95,7 @@ func TestSimulation(t *testing.T) { simulateAll(t, 0, need.More(t, 12, 50)) }
 // TestManyHistories reaches every profile. The rare ones have the last of 2,000 seeds: see pickProfile.
 func TestManyHistories(t *testing.T) {
 	need.NoRace(t)
+	need.Simulation(t)
 	need.Long(t)
 	histories := need.More(t, 150, 2000)
 	simulateAll(t, uint64(2000-histories), histories)

@@ -9,8 +9,8 @@
 //	soak       all tests, with further seeds, server versions and earlier releases
 //
 // Each declaration is an attribute of the test. test/tier reads the attributes to plan
-// `make test-all`. A declaration that skips the test ends it, so call NoRace, RaceInSoak and
-// EachVersion first.
+// `make test-all`. A declaration that skips the test ends it, so call NoRace, RaceInSoak,
+// Simulation and EachVersion first.
 package need
 
 import (
@@ -45,6 +45,7 @@ const (
 	AttrEachVersion  = "each-version"
 	AttrMoreVersions = "more-versions"
 	AttrSeed         = "seed"
+	AttrSimulation   = "simulation"
 )
 
 // Started is the key of the attribute that a test gets for each database server that it launches.
@@ -132,11 +133,21 @@ func NoRace(t testing.TB) {
 	}
 }
 
-// RaceInSoak declares that only `make soak` repeats the test with the race detector. Use it for a top-level
+// RaceInSoak declares that only `make soak` runs the test with the race detector. Use it for a top-level
 // test with much data or many cases, if shorter tests show the same goroutines to the detector.
 func RaceInSoak(t testing.TB) {
 	t.Helper()
 	t.Attr(Attribute, AttrRaceInSoak)
+	if race && fast(t) {
+		t.Skipf("runs with the race detector only with %s=%s", Variable, TierAll)
+	}
+}
+
+// Simulation declares that a long top-level test computes in virtual time. The full tier runs it at a low
+// priority, so that it takes no CPU time from the tests with servers.
+func Simulation(t testing.TB) {
+	t.Helper()
+	t.Attr(Attribute, AttrSimulation)
 }
 
 // EachVersion declares that the test depends on the version of MySQL. `make test-all` runs it with
