@@ -41,7 +41,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: bash .ci/run
+          environment-name: ci
+          create-args: --channel conda-forge openjdk=25 maven python=3.15 nodejs=26
+      - run: micromamba run --name ci bash .ci/run
         env:
           SHARD: ${{ matrix.shard }}
 

@@ -110,6 +110,7 @@ canal() {
 }
 
 cdc_host() {
+	local program
 	mkdir -p /mnt/c1/opt/cdc "$tools"
 	mount --bind "$tools" /mnt/c1/opt/cdc
 	put c1 /root/.bash_profile <<-END
@@ -118,6 +119,9 @@ cdc_host() {
 		export CDC_PASSWORD=cdc-secret
 	END
 	wants cdc || return 0
+	for program in java node; do # those in /usr/bin may be older than the ones that have built the tools
+		ln -sf "$(realpath "$(command -v $program)")" /mnt/c1/usr/local/sbin/$program
+	done
 	ln -sfn /opt/cdc/zongji/node_modules /mnt/c1/root/node_modules
 	class maxwell com.zendesk.maxwell.Maxwell maxwell/classes 'maxwell/lib/*'
 	flink

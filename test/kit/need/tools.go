@@ -9,7 +9,7 @@ import (
 // Tool is an installed program that some tests run.
 type Tool struct {
 	Name    string // on PATH
-	Package string // of Debian; empty if Debian has none
+	Package string // of Debian; empty if Debian has none that is new enough
 	Purpose string
 }
 
@@ -36,11 +36,11 @@ func Tools() []Tool {
 		{"git", "git", "earlier releases"},
 		{"dpkg-deb", "dpkg", "MariaDB and other tools from Debian's archive"},
 		{"micromamba", "", "MySQL 8.0 and 8.4, SeaweedFS and helm"},
-		{"npm", "npm", "MySQL 5.6 and a CDC client"},
-		{"node", "nodejs", "a CDC client"},
-		{"javac", "default-jdk-headless", "CDC clients"},
-		{"mvn", "maven", "CDC clients"},
-		{"python3", "python3-venv", "a CDC client"},
+		{"npm", "", "MySQL 5.6 and a CDC client"},
+		{"node", "", "a CDC client, which needs Node.js 26"},
+		{"javac", "", "CDC clients, which need JDK 25"},
+		{"mvn", "", "CDC clients"},
+		{"python3", "", "a CDC client, which needs Python 3.15 with venv"},
 		{"ip", "iproute2", "network partitions"},
 		{"nft", "nftables", "network partitions"},
 		{"mkfs.ext4", "e2fsprogs", "disks that hang or lose power"},
