@@ -50,15 +50,15 @@ func chartWith(t *testing.T, values string) string {
 	return chart
 }
 
-// chartReleased checks `helm upgrade --reuse-values` from 0.9.0. With that flag, the values of the installed chart
+// chartReleased checks `helm upgrade --reuse-values` from 0.10.0. With that flag, the values of the installed chart
 // replace values.yaml, and the image stays. A release that was always upgraded so has the values of its first chart.
 func chartReleased(t *testing.T, helm string) {
 	product.Track(t, "cmd/kingbus/testdata/surface")
 	current := chartWith(t, "chart/values.yaml")
-	known := contentOf(t, "../cmd/kingbus/testdata/surface/37f49e19.txt")
-	for _, values := range []string{"testdata/values-7d8d7cd1.yaml", "testdata/values-37f49e19.yaml"} {
+	known := contentOf(t, "../cmd/kingbus/testdata/surface/bb26936e.txt")
+	for _, values := range []string{"testdata/values-7d8d7cd1.yaml", "testdata/values-bb26936e.yaml"} {
 		chart := chartWith(t, values)
-		// The values of 0.9.0 name their default only in a comment.
+		// The values of 0.10.0 name their default only in a comment.
 		cpu := regexp.MustCompile(`(?:cpu:|release requests) (\d+m)`).FindStringSubmatch(contentOf(t, values))[1]
 		existing := installed{pods: 3, ready: 3, env: "KINGBUS_PRIMARY_LISTEN", cpu: cpu}.objects()
 		for _, set := range []string{
@@ -77,7 +77,7 @@ func chartReleased(t *testing.T, helm string) {
 			}
 			for _, name := range regexp.MustCompile(`name: (KINGBUS_\w+)`).FindAllStringSubmatch(got, -1) {
 				if !strings.Contains(known, "`"+name[1]+"`") {
-					t.Errorf("the image of 0.9.0 does not start with %s", name[1])
+					t.Errorf("the image of 0.10.0 does not start with %s", name[1])
 				}
 			}
 		}

@@ -34,10 +34,10 @@ type surface map[string]bool
 
 func (s surface) add(format string, args ...any) { s[fmt.Sprintf(format, args...)] = true }
 
-// releasedSurface is the recorded surface of 0.9.0.
-const releasedSurface = "37f49e19.txt"
+// releasedSurface is the recorded surface of 0.10.0.
+const releasedSurface = "bb26936e.txt"
 
-// TestSurface: whatever 0.9.0 offered still exists, unless the upgrade steps name the change.
+// TestSurface: whatever 0.10.0 offered still exists, unless the upgrade steps name the change.
 func TestSurface(t *testing.T) {
 	t.Parallel()
 	now := surfaceOf(t, filepath.Join("..", ".."), os.Args[0])
@@ -56,7 +56,7 @@ func TestSurface(t *testing.T) {
 	}
 	for _, line := range released {
 		if !now[line] && !slices.Contains(changed, line) {
-			t.Errorf("0.9.0 had this, and it is gone or has changed: %s", line)
+			t.Errorf("0.10.0 had this, and it is gone or has changed: %s", line)
 		}
 	}
 	for _, line := range changed {
@@ -69,7 +69,7 @@ func TestSurface(t *testing.T) {
 // announcedChanges returns the exceptions in changed.txt. It requires that the upgrade steps name each of them.
 func announcedChanges(t *testing.T) (changed []string) {
 	t.Helper()
-	_, steps, _ := strings.Cut(string(read(t, "../../docs/upgrade-steps.md")), "\n## Steps for 0.10.0")
+	_, steps, _ := strings.Cut(string(read(t, "../../docs/upgrade-steps.md")), "\n## Steps for ")
 	steps, _, _ = strings.Cut(steps, "\n## ")
 	for _, line := range surfaceLines(t, "changed.txt") {
 		exception, words, _ := strings.Cut(line, " => ")

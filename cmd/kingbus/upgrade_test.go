@@ -15,9 +15,9 @@ import (
 	"kingbus/internal/storage/stream"
 )
 
-// TestNewSettings: the status must name each setting with which 0.9.0 would not start.
+// TestNewSettings: the status must name each setting with which 0.10.0 would not start.
 func TestNewSettings(t *testing.T) {
-	const format = 11
+	const format = 12
 	released := surfaceLines(t, releasedSurface)
 	for _, s := range config.Settings() {
 		flag := "flag kingbus serve --" + s.Key
@@ -26,7 +26,7 @@ func TestNewSettings(t *testing.T) {
 		}
 		known := slices.Contains(released, flag)
 		if since := config.Since(s.Key); !s.Command && known != (since <= format) {
-			t.Errorf("config.Since(%q) is %d; 0.9.0 knows it: %v", s.Key, since, known)
+			t.Errorf("config.Since(%q) is %d; 0.10.0 knows it: %v", s.Key, since, known)
 		}
 	}
 }

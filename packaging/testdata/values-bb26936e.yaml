@@ -1,4 +1,4 @@
-# The default values of the chart at commit 37f49e19. This file never changes.
+# The default values of the chart at commit bb26936e. This file never changes.
 # `make image` builds this image. Push it to a registry that your machines can read.
 image: kingbus:latest
 imagePullPolicy: IfNotPresent
@@ -47,7 +47,8 @@ service:
   port: 3307
   annotations: {}
 
-# The service RELEASE-primary, which forwards applications to the source. It turns primary-listen on.
+# The service RELEASE-primary, which forwards applications to the source. It turns primary-listen on, which
+# needs settings.primary-networks: the networks of the applications, like 10.0.1.0/24.
 primary:
   enabled: false
   type: ClusterIP
@@ -91,7 +92,7 @@ monitoring: false
 # The labels by which Prometheus selects the ServiceMonitor and the alerts: {release: prometheus}
 monitoringLabels: {}
 
-# A CronJob that makes a backup of MySQL and tests it: see docs/backup-schedule.md. It needs settings.archive.
+# A CronJob that makes a backup of MySQL and tests it: see docs/backup.md#nightly-backups. It needs settings.archive.
 backup:
   enabled: false
   # An image with kingbus in its PATH, and with mysqld in the version of your servers.
