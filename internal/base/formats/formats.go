@@ -374,8 +374,8 @@ func failoverReports() []Record {
 			"the server, the backlog and the last error of a failover that waits, or of a promotion without a response",
 		},
 		{Report, "forwarded", 7, nil, "the connections of `primary-listen`, while another node runs a check"},
-		{Report, "port", 8, nil, "whether `primary-listen` of a node checks responses"},
-		{Report, "forwarding", 9, nil, "whether `primary-listen` of a node can forward"},
+		{Report, "port", 8, map[string]uint16{"exact": 13}, "whether `primary-listen` of a node checks responses"},
+		{Report, "forwarding", 9, map[string]uint16{"starting": 13}, "whether `primary-listen` of a node can forward"},
 		{
 			Report, "orphans", 9, map[string]uint16{"clean_start": 10, "stopping": 10},
 			"a node's newest forwarded sessions, and the orphans that the leader leaves",

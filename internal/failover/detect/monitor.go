@@ -293,6 +293,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	if link.User == source.User { // the findings are about the managing account
 		scarce = textOf(f.Findings, health.LowQuota, source.Name)
 	}
+	f.PortWindow = m.portWindow()
 	f.Ports, f.ShutOut = m.uncheckedPorts(scarce), textOf(f.Findings, health.NoAccount, source.Name)
 	f.LeftBehind = textOf(f.Findings, health.LeftBehind, source.Name)
 	f.Awaited, f.Certificate = now.Pause.Awaited(source.Name), textOf(f.Findings, health.NoCertificate, source.Name)

@@ -14,6 +14,8 @@ import (
 type portReport struct {
 	// Checks means that no response passes unchecked. That includes a node that forwards nothing.
 	Checks bool `json:"checks"`
+	// Exact means that the checks include quick responses: see verdict.Facts.PortWindow.
+	Exact bool `json:"exact,omitempty"`
 	// Refusal is why the source refuses the session for the checks.
 	Refusal string `json:"refusal,omitempty"`
 }
@@ -32,10 +34,21 @@ func (m *Monitor) NotePort(state primaryproxy.Checks, emergency bool) {
 	case state.Refusal != "":
 		next = portReport{Refusal: roster.Clip(state.Refusal)}
 	}
+	next.Exact = !m.fleet.Host.Variables().PrimaryAcceptWindow
 	if last == nil || *last != next {
 		m.port.Store(&next)
 		m.cfg.ReportNow()
 	}
+}
+
+// portWindow returns verdict.Facts.PortWindow.
+func (m *Monitor) portWindow() bool {
+	for node, r := range m.ports.All() {
+		if r != nil && !r.Exact && node != m.cfg.Name {
+			return true
+		}
+	}
+	return m.fleet.Host.Variables().PrimaryAcceptWindow
 }
 
 // uncheckedPorts returns verdict.Facts.Ports. A node without a fresh report is down, or has no majority. So it

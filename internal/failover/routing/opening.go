@@ -5,12 +5,12 @@ import (
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/variable"
 )
 
 // Opening reports whether the source at an address is read-only, and the leader will make it writable once it has
-// a link: see upkeep.reopenSource. Any node can ask. Its error means that nothing listens at the address. After other
-// errors it reports false, because a fault of the managing account must not stop applications.
+// a link: see upkeep.reopenSource. Any node can ask. After an error, it returns what Unanswered returns.
 func (r *Router) Opening(ctx context.Context, address string) (opening bool, err error) {
 	s, managed := r.fleet.Source()
 	if !managed || s.Unguarded != "" || r.fleet.Host.Link().Stopped ||
@@ -21,8 +21,24 @@ func (r *Router) Opening(ctx context.Context, address string) (opening bool, err
 		opening, err = c.Reopens(ctx, mysqlctl.Source{Nodes: r.fleet.Host.Nodes(), Chain: r.fleet.Now().Source.Chain})
 		return err
 	})
-	if fleet.Refused(err) && s.Address() == address {
-		return false, err
+	switch {
+	case err == nil:
+		return opening, nil
+	case fleet.Refused(err) && s.Address() != address: // the port may have another way to that server
+		return false, nil
 	}
-	return opening && err == nil, nil
+	return Unanswered(ctx, err)
+}
+
+// Unanswered turns the error of a question to the source into the result of primaryproxy.Config.Opening. Connections
+// wait for a source that does not reply, because a server is slow after its start. They go on if the source refuses
+// kingbus, because a fault of one account must not stop applications.
+func Unanswered(ctx context.Context, failure error) (wait bool, err error) {
+	switch {
+	case fleet.Refused(failure): // nothing listens
+		return false, failure
+	case ctx.Err() != nil, interrupted(failure), wire.IsCode(failure, wire.ErLockWaitTimeout):
+		return true, failure
+	}
+	return false, nil
 }

@@ -26,6 +26,10 @@ type ProverConfig struct {
 	Dial    func(context.Context) (mysqlctl.Conn, error)
 	// Leader returns what the leader has. This node may lag, or have a full disk.
 	Leader func(context.Context) (fleet.Stored, error)
+	// Has reports whether this node has stored some transactions.
+	Has func(gtid.Set) bool
+	// Watch makes this node learn of each commit at once, until its result is called. Optional.
+	Watch func() (end func())
 	// Emergency is that of the node. Optional.
 	Emergency *Emergency
 	Log       *slog.Logger
@@ -42,16 +46,26 @@ const (
 
 // Prover returns the source of proofs for the port of applications.
 func (r *Router) Prover(cfg ProverConfig) primaryproxy.Prover {
-	return &prover{cfg: cfg, router: r, fleet: r.fleet}
+	return &prover{cfg: cfg, router: r, fleet: r.fleet, session: make(chan struct{}, 1)}
 }
 
 type prover struct {
-	cfg     ProverConfig
-	router  *Router
-	fleet   *fleet.Fleet
+	cfg       ProverConfig
+	router    *Router
+	fleet     *fleet.Fleet
+	questions questions
+
+	// session has a value while a goroutine uses conn, excused or endWatch: see takeSession.
+	session chan struct{}
 	conn    mysqlctl.Conn // has no Client without a session
-	refused time.Time     // when the source last refused a session; zero after a login
-	refusal string        // its error
+	// excused are the GTIDs of the source that the last sample did not demand.
+	excused  gtid.Set
+	endWatch func()
+
+	// The goroutine that calls Prove owns the rest.
+	loggedIn bool      // since the last proof
+	refused  time.Time // when the source last refused a session; zero after a login
+	refusal  string    // its error
 	// pending is an earlier sample with commits that kingbus lacked. Under load, that is true of each new one.
 	pending sample
 	proof   primaryproxy.Proof
@@ -66,18 +80,41 @@ type sample struct {
 	at time.Time
 }
 
-// Close implements primaryproxy.Prover.
-func (p *prover) Close() {
+// takeSession waits until no other goroutine uses the session. The caller gives it back within seconds, with the result.
+func (p *prover) takeSession() (giveBack func()) {
+	p.session <- struct{}{}
+	return func() { <-p.session }
+}
+
+// hangUp ends the session, which the caller has taken.
+func (p *prover) hangUp() {
 	if p.conn.Client != nil {
 		_ = p.conn.Close()
 	}
-	p.conn, p.pending, p.proof = mysqlctl.Conn{}, sample{}, primaryproxy.Proof{}
+	if p.endWatch != nil {
+		p.endWatch()
+	}
+	p.conn, p.endWatch = mysqlctl.Conn{}, nil
+	p.questions.overdue.Store(nil) // a restarted server may have lost them
+}
+
+// forget is Close for a caller that has taken the session.
+func (p *prover) forget() {
+	p.hangUp()
+	p.pending, p.proof = sample{}, primaryproxy.Proof{}
+}
+
+// Close implements primaryproxy.Prover.
+func (p *prover) Close() {
+	defer p.takeSession()()
+	p.forget()
 }
 
 // Prove implements primaryproxy.Prover.
 func (p *prover) Prove(ctx context.Context, held bool) primaryproxy.Proof {
+	p.loggedIn = false
 	proof := p.prove(ctx, held)
-	proof.Refusal = p.refusal
+	proof.Refusal, proof.LoggedIn = p.refusal, p.loggedIn
 	return proof
 }
 
@@ -105,12 +142,12 @@ func (p *prover) prove(ctx context.Context, held bool) primaryproxy.Proof {
 		if p.semiSyncOff(ctx) {
 			return p.waive(ctx)
 		}
-		p.await(now)
+		p.await(usableEvery, func() bool { return p.compare(fleet.StoredIn(p.fleet.Stream.Status()), now) })
 	}
 	if !p.pending.at.After(p.proof.Flow) || time.Since(p.pending.at) > sampleTime {
 		p.pending = now
 	}
-	if !linked {
+	if !linked || !p.fleet.Host.Variables().PrimaryAcceptWindow {
 		return primaryproxy.Proof{Safe: p.proof.Safe}
 	}
 	return p.proof
@@ -151,17 +188,17 @@ func (p *prover) compareLeader(ctx context.Context, now sample) bool {
 	return err == nil && p.compare(has, now)
 }
 
-// await waits a moment for this node to get the commits of a sample.
-func (p *prover) await(now sample) {
-	for late := time.After(usableEvery); ; {
+// await waits up to a limit for this node to get commits. It returns the last result of has.
+func (p *prover) await(limit time.Duration, has func() bool) bool {
+	for late := time.After(limit); ; {
 		changed := p.fleet.Stream.Changed()
-		if p.compare(fleet.StoredIn(p.fleet.Stream.Status()), now) {
-			return
+		if has() {
+			return true
 		}
 		select {
 		case <-changed:
 		case <-late:
-			return
+			return false
 		}
 	}
 }
@@ -169,11 +206,15 @@ func (p *prover) await(now sample) {
 // semiSyncOff reports whether an operator may have turned semi-sync off. With full disks, the leader cannot
 // store that.
 func (p *prover) semiSyncOff(ctx context.Context) bool {
+	defer p.takeSession()()
+	if p.conn.Client == nil { // a question has failed since the sample
+		return false
+	}
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
 	on, err := instance.SemiSyncEnabled(ctx, p.conn)
 	if err != nil {
-		p.Close()
+		p.forget()
 	}
 	return err == nil && !on
 }
@@ -186,12 +227,13 @@ var (
 
 // sample asks the source for its commits. It logs in only for a held response, or to notice the end of a refusal.
 func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
+	defer p.takeSession()()
 	if p.conn.Client != nil {
 		if s, err = p.read(ctx); err == nil {
 			return s, nil
 		}
-		p.Close()
 	}
+	p.forget()
 	switch {
 	case time.Since(p.refused) < refusedRetry:
 		return s, errNoSession
@@ -202,10 +244,13 @@ func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
 		s, err = p.read(ctx)
 	}
 	if err == nil {
-		p.refused, p.refusal = time.Time{}, ""
+		p.refused, p.refusal, p.loggedIn = time.Time{}, "", true
+		if p.cfg.Watch != nil {
+			p.endWatch = p.cfg.Watch()
+		}
 		return s, nil
 	}
-	p.Close()
+	p.forget()
 	if ctx.Err() != nil || interrupted(err) {
 		return s, err
 	}
@@ -249,5 +294,7 @@ func (p *prover) read(ctx context.Context) (s sample, err error) {
 	foreign := s.Foreign.Subtract(*p.inherited)
 	s.Written.AddSet(foreign)
 	s.Completed.AddSet(foreign)
+	p.excused = s.Unlogged.Clone()
+	p.excused.AddSet(*p.inherited)
 	return s, nil
 }

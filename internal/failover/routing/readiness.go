@@ -34,6 +34,7 @@ const staleTarget primaryproxy.Reason = "stale_target"
 // Port is the part of *primaryproxy.Forwarder that Readiness needs.
 type Port interface {
 	Address() string
+	Starting() bool
 	Traffic() primaryproxy.Traffic
 	Probe(ctx context.Context) primaryproxy.Reason
 	Disconnect()
@@ -62,6 +63,8 @@ type forwardingReport struct {
 	Withdrawn bool `json:"withdrawn,omitempty"`
 	// Serves means that open connections get responses despite the fault.
 	Serves bool `json:"serves,omitempty"`
+	// Starting is Port.Starting.
+	Starting bool `json:"starting,omitempty"`
 	// Passed has the Began of each node, as it was before the last successful probe.
 	Passed map[string]int64 `json:"passed,omitempty"`
 }
@@ -93,6 +96,10 @@ func (r *Readiness) own() *forwardingReport {
 	if target := r.port.Address(); target != last.Target {
 		return &forwardingReport{Target: target}
 	}
+	if last.Fault == "" && r.port.Starting() { // all nodes share this cause, so it needs no probe
+		last = new(*last)
+		last.Starting = true
+	}
 	return last
 }
 
@@ -103,7 +110,7 @@ func (r *Readiness) Of(node string) verdict.Path {
 		report = r.own()
 	}
 	if report == nil || !report.Lasting {
-		return verdict.Path{Node: node}
+		return verdict.Path{Node: node, Starting: report != nil && report.Starting}
 	}
 	return verdict.Path{
 		Node: node, Fault: faultText(report.Fault), Withdrawn: report.Withdrawn, Unsure: report.Serves,

@@ -26,6 +26,7 @@ type portState struct {
 	target       string
 	fault        primaryproxy.Reason
 	idle, silent bool
+	starting     bool
 }
 
 type fakePort struct {
@@ -51,6 +52,7 @@ func (p *fakePort) with(do func()) {
 }
 
 func (p *fakePort) Address() string { return p.now().target }
+func (p *fakePort) Starting() bool  { return p.now().starting }
 func (p *fakePort) Disconnect()     { p.with(func() { p.disconnected = true }) }
 
 func (p *fakePort) Traffic() primaryproxy.Traffic {

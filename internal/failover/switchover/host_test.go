@@ -23,6 +23,7 @@ type stubHost struct {
 	rejoin             func() string // may be nil
 	innoDB             *atomic.Bool  // kingbus_source_syncs; may be nil
 	afterCrash         *atomic.Bool  // kingbus_failover_accept_loss; may be nil
+	window             *atomic.Bool  // kingbus_primary_accept_window; may be nil
 	source             func() string
 	link               func() fleet.Link
 	usable             func() bool
@@ -61,6 +62,7 @@ func (h *stubHost) Source() string   { return h.source() }
 func (h *stubHost) Link() fleet.Link { return h.link() }
 func (h *stubHost) Variables() variable.Values {
 	v := variable.Values{Failover: h.failover, FailoverStalled: time.Duration(h.stalled.Load())}
+	v.PrimaryAcceptWindow = h.window != nil && h.window.Load()
 	v.FailoverAfterCrash = h.afterCrash != nil && h.afterCrash.Load()
 	if h.rejoin != nil {
 		v.Rejoin = h.rejoin()

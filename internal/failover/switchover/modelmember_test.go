@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/base/formats"
@@ -36,6 +37,7 @@ type member struct {
 	runner *Runner
 	disk   vfs.FS
 	port   drainedPort
+	window atomic.Bool // kingbus_primary_accept_window
 
 	// What a restart replaces: see boot.
 	monitor *detect.Monitor
@@ -248,6 +250,7 @@ func (m *member) newRunner() *Runner {
 		},
 		attach: m.attach, nodes: m.nodes, link: m.link, hook: m.hook, here: mysqlctl.Node{Host: m.name, Port: 3306},
 		failover: variable.FailoverAuto, rejoin: m.w.rejoinMode, innoDB: &m.w.innoDB, afterCrash: &m.w.afterCrash,
+		window: &m.window,
 		approach: func(s mysqlctl.Server) {
 			m.w.locked(func() {
 				to := m.w.machine(s.Name)

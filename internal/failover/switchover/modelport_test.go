@@ -25,6 +25,10 @@ func (m *machine) showCommits(sql string) (columns []string, rows [][]string) {
 	case strings.Contains(sql, "AS writer"):
 		return []string{"writer", "owned", "completed"},
 			[][]string{{m.UUID, m.waiting.String() + "#7", m.executed.String()}}
+	case sql == "SELECT @@GLOBAL.gtid_executed LIMIT 1":
+		return []string{"gtids"}, [][]string{{m.executed.String()}}
+	case sql == "SELECT @@gtid_binlog_pos LIMIT 1":
+		return []string{"gtids"}, [][]string{{newest(plus(m.executed, m.waiting))}}
 	case strings.Contains(sql, "Binlog_snapshot_%"):
 		end := sourceEnd(m.executed)
 		end.File = fileName(len(m.files))
@@ -35,6 +39,9 @@ func (m *machine) showCommits(sql string) (columns []string, rows [][]string) {
 	}
 	return nil, nil
 }
+
+// roundTrip is the longest time of a statement in the model, and of its way back.
+const roundTrip = 6 * time.Millisecond
 
 // port is the connection of an application through a follower.
 type port struct {
@@ -54,13 +61,15 @@ func (w *world) follower() (n *member) {
 // portScenes let the source confirm commits without an acknowledgement, as at KILL QUERY or at a stop.
 func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 	for _, scene := range []func(port, context.Context){
-		port.hungLink, port.noLink, port.noSession, port.replacedSource, port.becomesStrict,
+		port.hungLink, port.quickCancel, port.acceptedWindow,
+		port.noLink, port.noSession, port.replacedSource, port.becomesStrict,
 	} {
 		scenes = append(scenes, func(ctx context.Context, source *machine) {
 			n, full := w.follower(), new(atomic.Bool)
 			gate, run := primaryproxy.NewGate(w.log, n.parts().Prover(routing.ProverConfig{
 				Address: source.Address(),
 				Log:     w.log,
+				Has:     func(set gtid.Set) bool { return n.Status().Executed.ContainsSet(set) },
 				Dial: func(ctx context.Context) (mysqlctl.Conn, error) {
 					if full.Load() {
 						return mysqlctl.Conn{}, wire.Errorf(wire.ErConCount, "Too many connections")
@@ -77,11 +86,12 @@ func (w *world) portScenes() (scenes []func(context.Context, *machine)) {
 			p := port{gate.Lane(), gate, w, n, source, full}
 			p.read("while all works")
 			time.Sleep(time.Second)
-			if took := p.read("while all works"); took > 0 {
-				w.locked(func() { w.failed("the port delays a quick response by %s while all works", took) })
-			}
+			p.read("while all works")
 			w.locked(func() { source.quiet = true })
 			time.Sleep(time.Second)
+			if took := p.read("at a quiet source"); took > 2*roundTrip { // a proof may be ahead of it
+				w.locked(func() { w.failed("the port delays a response of a quiet source by %s", took) })
+			}
 			scene(p, ctx)
 			w.locked(func() { source.quiet = false })
 			n.monitor.NotePort(primaryproxy.Checks{Forwards: true}, false) // this ends a refusal
@@ -140,6 +150,31 @@ func (p port) hungLink(context.Context) {
 	p.w.locked(func() { p.node.cut = true }) // it stores nothing, as with a full disk
 	p.Request()
 	p.cancel(true, "together with an older one")
+}
+
+// quickCancel: the link hangs, and a client cancels its commit at once. Nothing suggests a fault yet.
+func (p port) quickCancel(context.Context) {
+	p.read("before the link hangs")
+	p.w.locked(func() { p.source.slowUntil = time.Now().Add(2 * time.Second) })
+	p.begin()
+	p.cancel(true, "as soon as the link hangs")
+}
+
+// acceptedWindow: with primary-accept-window, a quick response does not wait for the commits of others, and the
+// verdict names that exception. A slow response is still checked.
+func (p port) acceptedWindow(ctx context.Context) {
+	names := func() bool { return p.node.monitor.Facts().PortWindow }
+	before := names()
+	p.node.window.Store(true)
+	defer p.node.window.Store(false)
+	p.w.locked(func() { p.source.quiet = false })
+	time.Sleep(2 * time.Second)
+	if took := p.read("with the window"); took > 0 || before || !names() {
+		p.w.locked(func() { p.w.failed("with the window, a read takes %s; it was named before: %t", took, before) })
+	}
+	p.w.locked(func() { p.source.quiet = true })
+	time.Sleep(time.Second)
+	p.hungLink(ctx)
 }
 
 // noLink: the nodes know that the link has ended. Later, an operator turns semi-sync off.

@@ -30,7 +30,7 @@ const (
 	ExceptMariaStop ExceptionID = "mariadb_stop"
 	// ExceptMariaCancel: MariaDB confirms a waiting commit at KILL QUERY, and the rest of its group at KILL.
 	ExceptMariaCancel ExceptionID = "mariadb_cancel"
-	// ExceptPortWindow is what remains of the four above for clients of primary-listen.
+	// ExceptPortWindow is what remains of the four above for clients of primary-listen: see Facts.PortWindow.
 	ExceptPortWindow ExceptionID = "port_window"
 	// ExceptSemiSyncOff: the leader reads the settings of the source only every 2 s.
 	ExceptSemiSyncOff ExceptionID = "semi_sync_off"
@@ -102,7 +102,7 @@ func exceptionsOf(f Facts) (list Exceptions) {
 	if f.MariaDB {
 		cause += ", or a commit is killed,"
 	}
-	add(len(list.DirectOnly()) > 0, ExceptPortWindow, all,
+	add(f.PortWindow && len(list.DirectOnly()) > 0, ExceptPortWindow, all,
 		"except if "+cause+" in the half second in which kingbus loses it")
 	add(runs, ExceptSemiSyncOff, all, "except if it is lost within seconds after its semi-sync is turned off")
 	add(f.Imported && !f.Managed, ExceptImported, all,

@@ -2,6 +2,7 @@ package verdict
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -14,6 +15,8 @@ type Path struct {
 	Withdrawn, Down bool
 	// Unsure means that some applications may get through despite the fault.
 	Unsure bool
+	// Starting means that new connections wait until kingbus has made the restarted source writable.
+	Starting bool
 }
 
 // PathNext is the next step for a Path with a fault.
@@ -53,6 +56,14 @@ func (o Orphans) Text() string {
 // withPaths corrects a summary by what applications meet while kingbus receives the binlog.
 func withPaths(out Summary, f Facts, s Situation) Summary {
 	if out.Writes.Code == WritesBlocked || !f.Linked || f.Ending != EndUnknown || s.Leaderless != nil {
+		return out
+	}
+	if slices.ContainsFunc(f.Paths, func(p Path) bool { return p.Starting }) {
+		out.Headline = "applications cannot write"
+		out.Writes = Writes{
+			Code: WritesBlocked, Text: "the source has restarted, and kingbus has not made it writable yet",
+			Next: "wait a few seconds. If it stays so, the log of the leader says why",
+		}
 		return out
 	}
 	for _, o := range f.Orphans {

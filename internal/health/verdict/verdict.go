@@ -23,6 +23,9 @@ type Facts struct {
 	// Guarantee is known.
 	PromotedStrict bool
 	Ports          []Port
+	// PortWindow means that a port passes quick responses unchecked: primary-accept-window is set, or a node has a
+	// version before 0.11.0.
+	PortWindow bool
 	// Paths has each node with primary-listen. Orphans are those of the leader. No failover depends on either.
 	Paths   []Path
 	Orphans []Orphans

@@ -146,13 +146,12 @@ func TestExceptions(t *testing.T) {
 // TestExceptionsByFlavour: MariaDB's own exceptions stay after its end, and do not prevent its replacement.
 func TestExceptionsByFlavour(t *testing.T) {
 	for want, f := range map[string]Facts{
-		"":                                      {Ending: EndCrash},
-		"unseen_stop port_window semi_sync_off": {Linked: true, Witnessed: true},
-		"unwatched_stop port_window semi_sync_off": {},
-		"mariadb_stop mariadb_cancel port_window":  {MariaDB: true, Ending: EndCrash},
-		"unseen_stop mariadb_stop mariadb_cancel port_window semi_sync_off": {
-			MariaDB: true, Linked: true, Witnessed: true,
-		},
+		"":                                      {Ending: EndCrash, PortWindow: true},
+		"unseen_stop semi_sync_off":             {Linked: true, Witnessed: true},
+		"unseen_stop port_window semi_sync_off": {Linked: true, Witnessed: true, PortWindow: true},
+		"unwatched_stop semi_sync_off":          {},
+		"mariadb_stop mariadb_cancel port_window":               {MariaDB: true, Ending: EndCrash, PortWindow: true},
+		"unseen_stop mariadb_stop mariadb_cancel semi_sync_off": {MariaDB: true, Linked: true, Witnessed: true},
 	} {
 		f.Auto, f.Managed, f.Guarantee = true, true, &Guarantee{SemiSync: true}
 		v := Of(f)

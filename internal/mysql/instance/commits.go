@@ -20,6 +20,8 @@ type Commits struct {
 	// Foreign has the completed commits in the binlog of a MySQL whose GTIDs have another UUID, as after SET gtid_next.
 	// The other two sets lack them.
 	Foreign gtid.Set
+	// Unlogged has the GTIDs with another UUID that are in no binlog of that MySQL. All other sets lack them.
+	Unlogged gtid.Set
 	// End is a position after all completed commits of a MariaDB, whose GTIDs do not show which commits wait.
 	End binlog.Position
 }
@@ -43,7 +45,26 @@ func ReadCommits(ctx context.Context, c Conn) (Commits, error) {
 	}
 	out.Written.AddSet(out.Completed)
 	out.Foreign = executed.Subtract(out.Completed).Subtract(purged)
+	out.Unlogged = purged.Subtract(out.Completed)
 	return out, errors.Join(badUUID, badSet, badPurged)
+}
+
+// LatestCommits is the cheapest question whose answer covers all completed commits. For a MySQL, that is gtid_executed.
+// For a MariaDB, it is the last GTID of each domain, whose commit may still wait for semi-sync.
+func LatestCommits(ctx context.Context, c Conn) (gtid.Set, error) {
+	query, parse := "SELECT @@GLOBAL.gtid_executed LIMIT 1", gtid.ParseSet
+	if c.MariaDB() {
+		query = "SELECT @@gtid_binlog_pos LIMIT 1"
+		parse = func(position string) (gtid.Set, error) { return gtid.ParseBinlogState("", position) }
+	}
+	values, err := Column(ctx, c, query)
+	if err != nil {
+		return gtid.Set{}, err
+	}
+	if len(values) != 1 {
+		return gtid.Set{}, errors.New("the server has not returned its GTIDs")
+	}
+	return parse(values[0])
 }
 
 func readMariaCommits(ctx context.Context, c Conn) (Commits, error) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/routing"
 	"kingbus/internal/mysql/wire"
 )
 
@@ -59,8 +60,8 @@ func (p *Port) unaccepted(address string) string {
 // noteLink notes that the leader vouches for the source at an address.
 func (p *Port) noteLink(address string) { p.seen.Store(&sighting{address: address, at: time.Now()}) }
 
-// lookAt compares the server at an address with the stream. It reports whether new connections must wait. After an
-// error, nothing listens there. A server that refuses the login passes, because that must not stop applications.
+// lookAt compares the server at an address with the stream. Its results are those of
+// primaryproxy.Config.Opening.
 func (p *Port) lookAt(ctx context.Context, address string) (wait bool, err error) {
 	if last := p.seen.of(address); last.stranger == "" && time.Since(last.at) < knownTime {
 		return false, nil
@@ -72,10 +73,8 @@ func (p *Port) lookAt(ctx context.Context, address string) (wait bool, err error
 	began := time.Now()
 	why, err := puller.Stranger(ctx)
 	switch {
-	case fleet.Refused(err):
-		return false, err
-	case err != nil: // a server that is starting accepts connections, and replies later
-		return ctx.Err() != nil, nil
+	case err != nil:
+		return routing.Unanswered(ctx, err)
 	case p.seen.of(address).at.Before(began): // otherwise, the leader has accepted it meanwhile
 		p.seen.Store(&sighting{address, began, why})
 	}

@@ -183,7 +183,7 @@ func (p *Port) Draining() bool { return p.draining.Load() }
 // prover returns the proofs for the responses of the source at an address.
 func (p *Port) prover(log *slog.Logger, address string) primaryproxy.Prover {
 	return p.Router.Prover(routing.ProverConfig{
-		Address: address, Log: log, Emergency: p.Emergency,
+		Address: address, Log: log, Emergency: p.Emergency, Has: p.Stream.HasExecuted, Watch: p.Stream.Watch,
 		Dial: func(ctx context.Context) (mysqlctl.Conn, error) {
 			c, err := p.Uplink.SourceSession(ctx, address)
 			if err != nil {

@@ -21,6 +21,7 @@ type connection struct {
 	greeted        *notify.Broadcast // is notified of the greeting; nil afterwards
 	drains         *drains
 	suspended      *suspensions
+	delays         *delays
 	farewell       []byte // the last bytes of the source, if holdFarewell has kept them from the client
 
 	mu       sync.Mutex // guards dialogue and cut, and the change of sealed: see seal.go
@@ -31,6 +32,7 @@ type connection struct {
 	sending      atomic.Bool   // a piece of a response is held, or on its way
 	sessionEnded atomic.Bool   // an idle client notices that only with its next request
 	left         atomic.Bool   // the client sends no more
+	wasReset     atomic.Bool   // see reset
 	id           atomic.Uint32 // see Session; 0 if it is not known
 
 	// CloseDead owns the rest. outages are those of client and server.
@@ -59,10 +61,11 @@ func (c *connection) watched() bool {
 }
 
 func (c requests) admit(piece []byte) error {
-	if !c.noteRequest(piece) {
+	r, passes := c.noteRequest(piece)
+	if !passes {
 		return errSkip
 	}
-	if err := c.suspended.await(c.lane.gate); err != nil { // a drain knows by now that the client waits
+	if err := c.awaitTurn(&r, piece); err != nil { // a drain knows by now that the client waits
 		return err
 	}
 	c.lane.Request()
@@ -83,7 +86,7 @@ func (c responses) admit(piece []byte) error {
 	if err := c.lane.Response(); err != nil {
 		return err
 	}
-	if err := c.suspended.await(c.lane.gate); err != nil {
+	if err := c.suspended.await(c.lane.gate, nil); err != nil {
 		return err
 	}
 	if served := &c.lane.gate.counts.served; !served.Load() && !c.login.watched.Load() {
@@ -113,7 +116,11 @@ func (c *connection) relay(s spares, silenced func(error)) (first bool, err erro
 		if c.id.Load() == 0 && time.Since(c.since) > doubtTime { // it has waited in vain for the greeting
 			c.lane.gate.counts.failed.Store(true)
 		}
-		if first = c.awaitClose(ended); first {
+		switch first = c.awaitClose(ended); {
+		case !first:
+		case errors.Is(err, errClientGone):
+			c.reset()
+		case !c.resetIfStale():
 			_ = c.server.CloseWrite()
 		}
 		done <- err
@@ -123,8 +130,10 @@ func (c *connection) relay(s spares, silenced func(error)) (first bool, err erro
 	_ = c.client.CloseWrite()
 	switch {
 	case errors.Is(err, errUnproven): // the session must not keep its locks until the client notices
+		c.resetIfStale()
 		_ = c.server.Close()
 		_ = c.client.Close()
+	case c.wasReset.Load():
 	case c.sealed.Load():
 		_ = c.client.SetReadDeadline(time.Now().Add(lingerTime))
 	case err != nil && c.login.watched.Load(): // the client is gone, but the source may not have counted that yet

@@ -54,6 +54,7 @@ func (f *Forwarder) CloseDead() {
 			}
 			_ = c.server.SetDeadline(now) // relay then drops the session
 			_ = c.client.SetDeadline(now)
+			c.resetIfStale()
 			if end == c.server {
 				f.counts.failed.Store(true)
 			}

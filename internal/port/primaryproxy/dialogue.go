@@ -13,7 +13,7 @@ import (
 // HikariCP then restore autocommit, and report a failure of that as a failure of the committed transaction.
 //
 //	stage     entered by the response to            a drain seals the connection
-//	idle      any other request                     in one of its longer pauses: see schedule.search
+//	idle      any other request                     between two pieces of work: see schedule.patience
 //	begun     a request that leaves a transaction   after schedule.grace
 //	          open, as the status flags show
 //	assumed   BEGIN or SET autocommit, if the       after schedule.grace, or as in idle if the guess is
@@ -46,6 +46,7 @@ type dialogue struct {
 	repeats   int           // how many requests like COMMIT have passed as one, each with a clean-up of its own
 	doubtful  bool          // the last request like COMMIT got more than a bare OK, so it may have been a read
 	pinged    bool          // the last request was a bare command
+	checked   bool          // any request was one, so the pool may check the connection before each use
 	reporting bool          // the last piece may have been a progress report
 }
 
@@ -74,9 +75,10 @@ const (
 	maxGuesses = 5
 	// A guessed transaction or progress report counts if it is at most so old when the drain begins.
 	assumeTime, reportTime = time.Second, 10 * time.Second
-	// firstSilence is the longest silence that a schedule waits for. Pools check a connection that was idle for so
-	// long before they use it.
-	firstSilence = time.Second
+	// A silence of workPause probably lies between two pieces of work, such as two web requests.
+	workPause = 50 * time.Millisecond
+	// A connection that is younger than youngTime when the drain begins may serve a single web request.
+	youngTime = time.Second
 	// halvings is how often the required silence is halved during the search.
 	halvings = 16
 	// longResponse is half of MySQL's default net_buffer_length. A longer response comes in several pieces. It gets
@@ -86,8 +88,12 @@ const (
 
 // schedule has the times of a drain, counted from its start.
 type schedule struct {
-	// During search, the required silence falls to zero. So each connection ends in one of its longest pauses,
-	// which usually lie between its transactions.
+	// During patience, a connection ends only where its client notices that without an error: at the ping of its
+	// pool, or in a pause between two pieces of work. All other requests pass, because an error for a query after a
+	// commit makes the application repeat that commit.
+	patience time.Duration
+	// search follows. The required silence then falls to zero. So a connection that never rests ends in one of its
+	// longest pauses, which usually lie between its transactions.
 	search time.Duration
 	// grace is how long logins and transactions may go on.
 	grace time.Duration
@@ -162,6 +168,7 @@ func (d *dialogue) response(piece []byte, now time.Duration) {
 	}
 	d.manual = d.manual && !r.autocommit
 	d.pinged = d.asked == bare
+	d.checked = d.checked || d.pinged
 	d.asked, d.running, d.reporting, d.silent = none, r.unfinished, r.mayBeReport, now
 	d.received += cmp.Or(len(piece), longResponse)
 }
@@ -231,9 +238,15 @@ func (d *dialogue) dueBefore(k kind, m drainTime) bool {
 		return false
 	}
 	if k == bare { // a late ping is a pool's check before the next use, and so the best place for a cut
-		return (!d.cleansUp(k) || m.now-d.silent >= d.cleanUpTime(m)) && d.due(m)
+		return (!d.cleansUp(k) || m.now-d.silent >= d.cleanUpTime(m)) && !d.busy(m)
 	}
-	return (!d.cleansUp(k) || m.passed >= m.last) && d.due(m)
+	return m.passed >= m.patience && (!d.cleansUp(k) || m.passed >= m.last) && d.due(m)
+}
+
+// mayWait reports whether a drain would take a request that has arrived at some time for the driver's clean-up.
+func (d *dialogue) mayWait(k kind, arrived time.Duration) bool {
+	m := drainTime{schedule: pauseSchedule, now: arrived}
+	return d.expects(m) && (k == toggles || k == bare) || d.cleansUp(k) && arrived-d.silent < d.cleanUpTime(m)
 }
 
 // cleanUpTime returns for how long a silence a clean-up may still come.
@@ -259,11 +272,25 @@ func (d *dialogue) dueInSilence(m drainTime) bool {
 	return m.now-d.silent >= patience && d.due(m)
 }
 
-func (d *dialogue) due(m drainTime) bool {
+// due reports whether the connection is in a pause that is long enough for this time of the drain.
+func (d *dialogue) due(m drainTime) bool { return !d.busy(m) && m.now-d.silent >= d.requiredSilence(m) }
+
+// busy reports whether a statement runs, or a login or a transaction that may still finish.
+func (d *dialogue) busy(m drainTime) bool {
 	likelyOpen := d.stage == assumed && d.guesses <= maxGuesses && m.now-m.passed-d.assumedAt < assumeTime
-	if d.waiting() || m.passed < m.grace && (d.stage == begun || likelyOpen || m.loggingIn) {
-		return false
+	return d.waiting() || m.passed < m.grace && (d.stage == begun || likelyOpen || m.loggingIn)
+}
+
+func (d *dialogue) requiredSilence(m drainTime) time.Duration {
+	switch searched := m.passed - m.patience; {
+	case searched >= m.search:
+		return 0
+	case searched >= 0:
+		return time.Duration(float64(workPause) * math.Exp2(-halvings*searched.Seconds()/m.search.Seconds()))
+	case m.passed < m.patience/2 && (d.checked || m.now-m.passed < youngTime):
+		// The next ping, or the client's own end, is a better place than any pause. If neither comes, the other half
+		// of the patience is left to find a pause.
+		return max(workPause, m.patience/2)
 	}
-	return m.passed >= m.search || (m.now-d.silent).Seconds() >=
-		min(firstSilence, m.search).Seconds()*math.Exp2(-halvings*m.passed.Seconds()/m.search.Seconds())
+	return workPause
 }

@@ -62,10 +62,11 @@ func (k *talk) run(statements ...string) {
 	}
 }
 
-// patience returns how long the switchover that begins now waits for a silent connection after its search.
+// patience returns how long the switchover that begins now waits for a silent connection without its patience
+// and its search.
 func (k *talk) patience() (passed time.Duration) {
 	s := pauseSchedule
-	for s.search = 0; passed < PauseTime; passed += 10 * time.Millisecond {
+	for s.patience, s.search = 0, 0; passed < PauseTime; passed += 10 * time.Millisecond {
 		if k.dueInSilence(drainTime{schedule: s, now: k.now + passed, passed: passed}) {
 			break
 		}

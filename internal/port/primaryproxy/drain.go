@@ -30,7 +30,9 @@ const (
 
 // pauseSchedule is short, because new connections wait. A clean-up may pass at any time, because a switchover cuts
 // off no write.
-var pauseSchedule = schedule{search: 80 * time.Millisecond, grace: 750 * time.Millisecond, last: math.MaxInt64}
+var pauseSchedule = schedule{
+	patience: 500 * time.Millisecond, search: 80 * time.Millisecond, grace: 750 * time.Millisecond, last: math.MaxInt64,
+}
 
 // Unfinished is what a drain still waits for. Nodes send it to each other, so the names in JSON must not change.
 type Unfinished struct {
@@ -47,7 +49,8 @@ type Unfinished struct {
 func stopSchedule(limit time.Duration) schedule {
 	last := limit - min(OrdinaryTime, limit/2)
 	grace := last - min(restoreTime, last/4)
-	return schedule{search: grace, grace: grace, last: last}
+	patience := min(grace/2, 2*time.Second) // a connection that never rests would otherwise use up a long limit
+	return schedule{patience: patience, search: patience / 4, grace: grace, last: last}
 }
 
 // Drain stops listening, and drains the connections. It returns when none is left, after limit, or when ctx ends.

@@ -108,7 +108,7 @@ func TestPause(t *testing.T) {
 	send(t, long, longServer, query)
 	f.Pause()
 	late := opened(t)(net.Dial("tcp", address))
-	if left := f.Await(t.Context(), pauseSchedule.search); len(left.Sessions) != 2 {
+	if left := f.Await(t.Context(), pauseSchedule.patience+pauseSchedule.search); len(left.Sessions) != 2 {
 		t.Fatalf("unfinished: %+v", left)
 	}
 	if why := f.Probe(t.Context()); why != "" {

@@ -15,8 +15,9 @@ import (
 // QUERY. The traffic may be encrypted, so any response may be such a confirmation. A Gate holds a response
 // until kingbus has all that the source had committed when the response arrived.
 //
-// That costs a round trip to the source. So a response passes without it if nothing suggests a waiting
-// commit: the response has come quickly, and acknowledgements flowed a moment ago.
+// That costs a round trip to the source, which all waiting responses share: see Prover.Vouch. If that question does not
+// settle it, the response waits for a Proof. A site can save the round trip, and accept a window instead. A response
+// then passes if nothing suggests a waiting commit: it has come quickly, and acknowledgements flowed a moment ago.
 const (
 	// quick is the longest silence of a connection after which a response may pass unchecked.
 	quick = 50 * time.Millisecond
@@ -24,7 +25,7 @@ const (
 	flowTime = 500 * time.Millisecond
 	// holdTime is how long a response is held. Then its connection is closed.
 	holdTime = 10 * time.Second
-	// The Gate asks for a proof every busyEvery, and every idleEvery after busyTime without a response.
+	// The Gate asks for a proof every idleEvery. It renews Proof.Flow every busyEvery, until busyTime after a response.
 	// After restTime without a connection, it asks for none, unless it waits for the end of a refusal.
 	busyEvery, busyTime = 100 * time.Millisecond, 10 * time.Second
 	idleEvery, restTime = time.Second, time.Minute
@@ -38,10 +39,13 @@ type Proof struct {
 	Revoked <-chan struct{}
 	// Safe is a time before which all responses may pass.
 	Safe time.Time
-	// Flow is a time before which no commit began that still waits for kingbus.
+	// Flow is a time before which no commit began that still waits for kingbus. It is zero unless quick responses
+	// may pass unchecked.
 	Flow time.Time
 	// Gone means that the held responses will get no proof.
 	Gone bool
+	// LoggedIn means that the proof has needed a new session, so the source may have restarted.
+	LoggedIn bool
 	// Refusal is why the source refuses the session for the proofs, or "". Safe and Flow then rest on no evidence.
 	Refusal string
 }
@@ -55,8 +59,11 @@ func (p *Proof) exempts() bool {
 	}
 }
 
-// Prover compares one source with kingbus. One goroutine calls its methods.
+// Prover compares one source with kingbus. One goroutine calls Prove and Close.
 type Prover interface {
+	// Vouch reports whether kingbus has all that the source had committed when the call began. It is cheaper than
+	// Prove, and false means only that a proof is needed. It returns within seconds, and is safe for concurrent use.
+	Vouch(ctx context.Context) bool
 	// Prove returns within seconds. held reports whether responses wait for the result.
 	Prove(ctx context.Context, held bool) Proof
 	// Close ends the session with the source. Prove may open another one.
@@ -68,6 +75,7 @@ var errUnproven = errors.New("the response may confirm a commit that kingbus lac
 // Gate decides when the responses of one source pass. It is safe for concurrent use.
 type Gate struct {
 	log    *slog.Logger
+	vouch  func() bool
 	wake   chan struct{}
 	ended  <-chan struct{}
 	stop   context.CancelFunc
@@ -76,8 +84,9 @@ type Gate struct {
 	used   atomic.Bool // a response has arrived since the last proof
 	lanes  atomic.Int64
 	warned atomic.Int64 // see firstInMinute
-	// counts may be replaced before the first Lane.
-	counts *counts
+	// counts and loggedIn may be replaced before the Gate runs. loggedIn is called for Proof.LoggedIn.
+	counts   *counts
+	loggedIn func()
 
 	mu   sync.Mutex
 	held map[chan error]time.Time // the arrival of each held response
@@ -88,7 +97,8 @@ func NewGate(log *slog.Logger, p Prover) (g *Gate, run func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	g = &Gate{
 		log: log, wake: make(chan struct{}, 1), ended: ctx.Done(), stop: stop, began: time.Now(),
-		held: map[chan error]time.Time{}, counts: &counts{},
+		held: map[chan error]time.Time{}, counts: &counts{}, loggedIn: func() {},
+		vouch: func() bool { return p.Vouch(ctx) },
 	}
 	g.proof.Store(&Proof{})
 	return g, func() { g.run(ctx, p) }
@@ -120,7 +130,7 @@ func (g *Gate) run(ctx context.Context, p Prover) {
 		}
 		g.settle(p.Prove(ctx, held))
 		every := busyEvery
-		if time.Since(used) > busyTime || g.proof.Load().Exempt {
+		if time.Since(used) > busyTime || g.proof.Load().Flow.IsZero() {
 			every = idleEvery
 		}
 		next = time.After(notify.Next(every))
@@ -151,6 +161,9 @@ func (g *Gate) Checks() Checks {
 
 // settle applies a proof to the held responses.
 func (g *Gate) settle(p Proof) {
+	if p.LoggedIn {
+		g.loggedIn()
+	}
 	g.proof.Store(&p)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -184,7 +197,7 @@ func (g *Gate) hold(arrived time.Time, limit time.Duration) error {
 		return err
 	case <-g.ended:
 		return errUnproven
-	case <-time.After(limit):
+	case <-time.After(limit - time.Since(arrived)):
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -226,6 +239,9 @@ func (l *Lane) Response() error {
 	at := now.Sub(g.began)
 	silence := at - time.Duration(l.last.Swap(int64(at)))
 	if p := g.proof.Load(); p.exempts() || silence < quick && now.Sub(p.Flow) < flowTime {
+		return nil
+	}
+	if g.vouch() && time.Since(now) < holdTime { // as in settle
 		return nil
 	}
 	err := g.hold(now, holdTime)

@@ -2,55 +2,57 @@ package primaryproxy
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/base/notify"
 )
 
 const (
-	// openingEvery is the pause between two checks of a source that is still read-only. openingTime limits one.
-	openingEvery, openingTime = 50 * time.Millisecond, 3 * time.Second
-	// calmTime is the time without a doubt after which the next one concerns another restart.
-	calmTime = 2 * time.Second
+	// openingEvery is the pause between two checks of a source that is still read-only. After patience, it is
+	// openingRarely. openingTime limits one check.
+	openingEvery, openingRarely, openingTime = 50 * time.Millisecond, 500 * time.Millisecond, 3 * time.Second
 )
 
-// openingCheck holds new connections back while kingbus is about to make a restarted source writable. It asks the
-// source only after a sign of a restart. It is safe for concurrent use.
+var errStarting = errors.New("kingbus has not made the source writable yet")
+
+// openingCheck holds new connections back while kingbus is about to make a restarted source writable, because some
+// applications end for good at error 1290. It asks the source only after a sign of a restart. From then on, only a
+// reply opens the port. It is safe for concurrent use.
 type openingCheck struct {
 	log   *slog.Logger
 	check func(ctx context.Context) (bool, error) // see Config.Opening
 	wake  notify.Signal
+	// closed means that the last reply of the source holds the connections of the present round.
+	closed atomic.Bool
 
-	mu      sync.Mutex
-	doubt   bool
-	doubted time.Time
-	since   time.Time // when the source was first seen read-only; zero if it is not
-	round   *round    // nil unless the source is being checked
+	mu    sync.Mutex
+	doubt bool
+	round *round // nil unless the source is being checked
 }
 
 // round is a series of checks for which connections wait.
 type round struct {
 	done chan struct{}
-	err  error
+	err  error // the result; until done, it is why connections still wait
 }
 
 // suspect notes that the source may have restarted.
 func (o *openingCheck) suspect() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if time.Since(o.doubted) > calmTime && o.round == nil {
-		o.since = time.Time{}
-	}
-	o.doubt, o.doubted = true, time.Now()
+	o.doubt = true
 }
 
-// await returns when a new connection may go on. Its error is that of ctx, or of a source that is down.
+// await returns nil when a new connection may go on. It returns errStarting for a source that stays read-only. Any
+// other error is that of ctx, or of a source that is down or does not reply.
 func (o *openingCheck) await(ctx context.Context) error {
 	o.mu.Lock()
 	if o.doubt && o.round == nil {
-		o.round = &round{done: make(chan struct{})}
+		o.round = &round{done: make(chan struct{}), err: context.DeadlineExceeded}
 		o.wake.Set()
 	}
 	r := o.round
@@ -60,12 +62,13 @@ func (o *openingCheck) await(ctx context.Context) error {
 	}
 	select {
 	case <-r.done:
-		return r.err
+	case <-time.After(patience):
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(patience):
-		return nil
 	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return r.err
 }
 
 // run does the checks until ctx ends.
@@ -76,8 +79,11 @@ func (o *openingCheck) run(ctx context.Context) {
 			return
 		case <-o.wake:
 		}
-		for o.ask(ctx) {
-			if !notify.Pause(ctx, openingEvery) {
+		for began, every := time.Now(), openingEvery; o.ask(ctx); {
+			if time.Since(began) > patience {
+				every = openingRarely
+			}
+			if !notify.Pause(ctx, every) {
 				return
 			}
 		}
@@ -91,22 +97,21 @@ func (o *openingCheck) ask(ctx context.Context) bool {
 	o.mu.Unlock()
 	limited, cancel := context.WithTimeout(ctx, openingTime)
 	defer cancel()
-	closed, err := o.check(limited)
+	wait, err := o.check(limited)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	switch {
-	case !closed:
-		o.since = time.Time{}
-	case o.since.IsZero():
-		o.since = time.Now()
-		o.log.Info("new connections of applications wait until the source is writable", "limit", patience)
-		return true
-	case time.Since(o.since) < patience:
-		return true
-	}
-	o.doubt = o.doubt || err != nil
 	o.round.err = err
-	close(o.round.done)
-	o.round = nil
-	return false
+	switch {
+	case !wait:
+		o.doubt = o.doubt || err != nil
+		o.closed.Store(false)
+		close(o.round.done)
+		o.round = nil
+	case err == nil:
+		o.round.err = errStarting
+		if !o.closed.Swap(true) {
+			o.log.Info("new connections of applications wait until the source is writable", "limit", patience)
+		}
+	}
+	return wait
 }

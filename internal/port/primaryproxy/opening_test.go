@@ -2,7 +2,9 @@ package primaryproxy
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"net"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -12,48 +14,77 @@ import (
 	"kingbus/test/kit/bubble"
 )
 
-// TestOpening runs in virtual time.
+// TestOpening: after a sign of a restart, only a reply of the source opens the port.
 func TestOpening(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var closed, down atomic.Bool
+		const writable, readOnly, down, slow = 0, 1, 2, 3
+		var source atomic.Int32
 		o := &openingCheck{log: slog.New(slog.DiscardHandler), wake: notify.NewSignal()}
-		o.check = func(context.Context) (bool, error) {
-			if down.Load() {
+		o.check = func(ctx context.Context) (bool, error) {
+			switch source.Load() {
+			case down:
 				return false, syscall.ECONNREFUSED
+			case slow:
+				<-ctx.Done()
+				return true, ctx.Err()
 			}
-			return closed.Load(), nil
+			return source.Load() == readOnly, nil
 		}
 		go o.run(t.Context())
-		expect := func(what string, want time.Duration) {
+		expect := func(what string, want error, least, most time.Duration) {
 			t.Helper()
 			began := time.Now()
 			err := o.await(t.Context())
-			if took := time.Since(began); (err != nil) != down.Load() || took < want || took > want+openingEvery {
-				t.Errorf("%s: %v after %s, want %s", what, err, took, want)
+			if took := time.Since(began); !errors.Is(err, want) || took < least || took > most {
+				t.Errorf("%s: %v after %s, want %v after %s", what, err, took, want, least)
+			}
+			if got := o.closed.Load(); got != errors.Is(want, errStarting) {
+				t.Errorf("%s: the status says that the source is starting: %t", what, got)
 			}
 		}
-		closed.Store(true)
-		expect("no sign of a restart", 0)
-		down.Store(true)
+		source.Store(readOnly)
+		expect("no sign of a restart", nil, 0, 0)
+		source.Store(down)
 		o.suspect()
-		expect("the source is down", 0)
-		down.Store(false)
-		time.AfterFunc(3*time.Second, func() { closed.Store(false) })
-		expect("it has started", 3*time.Second)
+		expect("the source is down", syscall.ECONNREFUSED, 0, 0)
+		source.Store(readOnly)
+		time.AfterFunc(3*time.Second, func() { source.Store(writable) })
+		expect("it has started", nil, 3*time.Second, 3*time.Second+openingEvery)
 
-		closed.Store(true)
-		go func() {
-			for range 15 {
-				o.suspect()
-				time.Sleep(time.Second)
-			}
-		}()
-		time.Sleep(time.Millisecond)
-		expect("it never becomes writable", patience)
-		time.Sleep(3 * time.Second)
-		expect("a later reader", 0)
-		time.Sleep(time.Minute)
+		source.Store(slow)
 		o.suspect()
-		expect("the next restart", patience)
+		expect("it does not reply", context.DeadlineExceeded, patience, patience)
+		source.Store(readOnly)
+		expect("it stays read-only", errStarting, patience, patience)
+		time.Sleep(time.Minute)
+		expect("a later client", errStarting, patience, patience)
+		source.Store(writable)
+		expect("it is writable at last", nil, 0, openingRarely)
 	})
+}
+
+// TestNewSessionOfProver: a quick restart, which the leader has not noticed yet, ends the session of the proofs.
+func TestNewSessionOfProver(t *testing.T) {
+	var restarted atomic.Bool
+	f := forwarder(noLogin, func(string) Prover {
+		return proofs(func(held bool) Proof {
+			if !held {
+				return Proof{}
+			}
+			return Proof{Safe: time.Now().Add(time.Nanosecond), LoggedIn: restarted.Load()}
+		})
+	})
+	f.cfg.Opening = func(context.Context, string) (bool, error) {
+		if restarted.Load() {
+			return false, syscall.ECONNREFUSED
+		}
+		return false, nil
+	}
+	source := listen(t)
+	f.Target(source.Addr().String())
+	address, _ := serve(t, f)
+	opened(t)(net.Dial("tcp", address))
+	opened(t)(source.Accept())
+	restarted.Store(true)
+	expectRefusal(t, address, SourceUnreachable)
 }

@@ -32,7 +32,8 @@ type Config struct {
 	// Login logs in to a target from this machine, and ends the connection: see logins.
 	Login func(ctx context.Context, target string) error
 	// Opening reports whether new connections must wait for a target, as for one that kingbus is about to make
-	// writable. Its error means that the target is down. Optional.
+	// writable. With true, an error means that the target has not replied. With false, it means that the target is
+	// down. Optional.
 	Opening func(ctx context.Context, target string) (bool, error)
 	// NoTarget returns why there is no target. It must not wait. Optional.
 	NoTarget func() Reason
@@ -61,6 +62,7 @@ type Forwarder struct {
 	address  atomic.Value     // see Address
 
 	suspended suspensions
+	delays    delays
 
 	draining context.Context // ends when Drain begins
 	drain    context.CancelFunc
@@ -98,6 +100,7 @@ func New(cfg Config) *Forwarder {
 		cfg:      cfg,
 		log:      cfg.Log,
 		spares:   newSpares(),
+		delays:   delays{log: cfg.Log, began: time.Now()},
 		open:     map[*connection]struct{}{},
 	}
 }
@@ -147,6 +150,7 @@ func (f *Forwarder) closeAll() {
 	for c := range f.open { // closing one end also waits for a write to the other end, which may not read
 		_ = c.client.SetDeadline(time.Now())
 		_ = c.server.SetDeadline(time.Now())
+		c.resetIfStale()
 	}
 	for c := range f.open {
 		_ = c.client.Close() // this also ends the goroutine that copies
@@ -162,6 +166,13 @@ func (f *Forwarder) Suspect() {
 	if f.route != nil {
 		f.route.opening.suspect()
 	}
+}
+
+// Starting reports whether new connections wait for a source that kingbus has yet to make writable.
+func (f *Forwarder) Starting() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.route != nil && f.route.opening.closed.Load()
 }
 
 // Serve accepts connections until ctx ends or Drain begins, and then closes l. It returns when ctx and all
@@ -181,6 +192,9 @@ func (f *Forwarder) Serve(ctx context.Context, l *net.TCPListener) error {
 	defer f.spares.close()
 	var all sync.WaitGroup
 	defer all.Wait()
+	pulsing, stopPulse := context.WithCancel(ctx)
+	defer stopPulse()
+	all.Go(func() { f.delays.run(pulsing) })
 	places := make(chan struct{}, maxConnections)
 	var warned atomic.Int64
 	for {
@@ -256,9 +270,9 @@ func (f *Forwarder) enter(client bool) (*route, *Lane, <-chan struct{}) {
 	if f.gate == nil {
 		var run func()
 		f.gate, run = NewGate(f.log, f.cfg.Prover(f.target))
-		f.gate.counts = &f.counts
-		f.gates.Go(run)
 		f.route = f.newRoute(f.target)
+		f.gate.counts, f.gate.loggedIn = &f.counts, f.route.opening.suspect
+		f.gates.Go(run)
 	}
 	return f.route, f.gate.Lane(), nil
 }
@@ -282,7 +296,9 @@ func (f *Forwarder) newRoute(target string) *route {
 
 // pass connects a client with the source until one of them closes the connection, or refuses the client.
 func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
-	c := &connection{client: client, greeted: &f.sessions, drains: &f.drains, suspended: &f.suspended}
+	c := &connection{
+		client: client, greeted: &f.sessions, drains: &f.drains, suspended: &f.suspended, delays: &f.delays,
+	}
 	r, why := f.connect(ctx, c)
 	f.arriving.Add(-1)
 	if why != "" {
@@ -300,7 +316,7 @@ func (f *Forwarder) pass(ctx context.Context, client *net.TCPConn) {
 		}
 	})
 	_ = c.server.Close()
-	if first {
+	if first && !c.wasReset.Load() {
 		r.dialer.closedFirst(c.server)
 	}
 	f.log.Debug("a connection to the source has ended", "target", r.dialer.address, "error", err)
@@ -335,6 +351,9 @@ func (f *Forwarder) dial(r *route, c *connection) Reason {
 	if c.lane.Response() != nil { // a held greeting would end as an interrupted login: see logins
 		return ResponsesHeld
 	}
+	if err := r.opening.await(r.ctx); err != nil { // that check can be the first sign of a restart
+		return f.unreachable(r, err)
+	}
 	var why Reason
 	if c.login, why = r.logins.begin(loginlimit.AddressOf(c.client.RemoteAddr()), c.hangUp); why != "" {
 		return why
@@ -359,8 +378,11 @@ func (f *Forwarder) dial(r *route, c *connection) Reason {
 // unreachable returns the reason for an error of a connection to the target. It warns once a minute.
 func (f *Forwarder) unreachable(r *route, err error) Reason {
 	why, next := SourceUnreachable, "`kingbus status` says whether the source is down"
-	if lacksPort(err) {
+	switch {
+	case lacksPort(err):
 		why, next = NoLocalPort, "widen net.ipv4.ip_local_port_range, or spread the connections over the nodes"
+	case errors.Is(err, errStarting):
+		why, next = SourceStarting, "`kingbus status` says what kingbus waits for"
 	}
 	if r.ctx.Err() == nil && firstInMinute(&f.dialWarned) {
 		f.log.Warn("cannot connect an application to the source", "target", r.dialer.address, "reason", why,

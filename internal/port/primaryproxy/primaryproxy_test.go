@@ -180,6 +180,7 @@ func TestTransfer(t *testing.T) {
 type proofs func(held bool) Proof
 
 func (p proofs) Prove(_ context.Context, held bool) Proof { return p(held) }
+func (proofs) Vouch(context.Context) bool                 { return false }
 func (proofs) Close()                                     {}
 
 func exempt(string) Prover { return proofs(func(bool) Proof { return Proof{Exempt: true} }) }

@@ -14,6 +14,7 @@ const (
 	NoSource           Reason = "no_source"
 	NoMajority         Reason = "no_majority"
 	SourceUnreachable  Reason = "source_unreachable"
+	SourceStarting     Reason = "source_starting"
 	SourceUntrusted    Reason = "source_untrusted"
 	SourceUnaccepted   Reason = "source_unaccepted"
 	SourceFull         Reason = "source_full"
@@ -29,7 +30,7 @@ const (
 func Reasons() []Reason {
 	return []Reason{
 		NoSource, NoMajority, SourceUnreachable, SourceUntrusted, SourceUnaccepted, SourceFull, NoLocalPort,
-		ResponsesHeld, TooManyConnections, TooManyLogins, NetworkNotAllowed, Draining,
+		ResponsesHeld, TooManyConnections, TooManyLogins, NetworkNotAllowed, Draining, SourceStarting,
 	}
 }
 
@@ -45,6 +46,8 @@ func (r Reason) asError() *wire.Error {
 		text = "this node has no contact with a majority of the nodes; try another node"
 	case SourceUnreachable:
 		text = "this node cannot reach the source" + status
+	case SourceStarting:
+		text = "the source has restarted, and does not accept writes yet" + status
 	case SourceUntrusted:
 		text = "the source has not shown its pinned key" + status
 	case SourceUnaccepted:

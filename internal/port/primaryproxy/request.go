@@ -114,6 +114,19 @@ func (f *framing) kindOf(piece []byte) kind {
 	}
 }
 
+// changesNothing reports whether a piece has only requests without an effect on data, such as COM_QUIT.
+func (f *framing) changesNothing(piece []byte) bool {
+	for {
+		_, rest, whole := f.next(piece)
+		if k := f.kindOf(piece[:len(piece)-len(rest)]); !whole || k != bare && k != none {
+			return false
+		}
+		if piece = rest; len(piece) == 0 {
+			return true
+		}
+	}
+}
+
 // headers returns how many bytes come before the payload of a short packet.
 func (f *framing) headers() int {
 	if f.compressed {

@@ -26,7 +26,7 @@ var errSkip = errors.New("the connection is sealed")
 const lingerTime = time.Second
 
 // noteRequest tells the dialogue of a piece of the client. It returns false if the piece must not pass.
-func (c *connection) noteRequest(piece []byte) bool {
+func (c *connection) noteRequest(piece []byte) (r request, passes bool) {
 	login := c.login.watched.Load() && c.login.interrupts()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -38,8 +38,9 @@ func (c *connection) noteRequest(piece []byte) bool {
 		c.sealIf(func(m drainTime) bool { return c.dialogue.dueBefore(k, m) })
 	}
 	if c.sealed.Load() {
-		return false
+		return r, false
 	}
+	r = request{kind: k, login: login, before: c.dialogue}
 	if k == ends {
 		c.dialogue.endsAt = time.Since(c.since)
 	}
@@ -48,7 +49,7 @@ func (c *connection) noteRequest(piece []byte) bool {
 	if login {
 		c.dialogue.noteLogin(piece, int(c.login.tls.Load()))
 	}
-	return true
+	return r, true
 }
 
 // noteResponse tells the dialogue of a piece of the source.

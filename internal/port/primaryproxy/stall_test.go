@@ -147,3 +147,47 @@ func TestJobWithoutAutocommit(t *testing.T) {
 		}
 	}
 }
+
+// TestPiecesOfWork: at the usual gaps between web requests, a drain ends a connection in such a gap, or at the ping of
+// its pool. It never cuts off a query, such as the one that follows a commit.
+func TestPiecesOfWork(t *testing.T) {
+	const read, ping = "SELECT n FROM stock WHERE id = 1 AND 'this read' <> 'a request that is short enough'", ""
+	work := []string{read, "START TRANSACTION", longInsert, "COMMIT", read}
+	random := rand.New(rand.NewPCG(1, 2))
+	within := func(d time.Duration) time.Duration { return time.Duration(random.Int64N(int64(d))) }
+	for name, tc := range map[string]struct {
+		setUp, work []string
+		age, gap    time.Duration // gap is the least silence between two pieces of work
+	}{
+		"a pool that notices a closed connection": {nil, work, time.Minute, workPause + 5*time.Millisecond},
+		"a new connection of that pool":           {nil, work, 0, workPause + 5*time.Millisecond},
+		"that pool after one ping":                {[]string{ping}, work, time.Minute, workPause + 5*time.Millisecond},
+		"a busy pool that always checks":          {nil, append([]string{ping}, work...), time.Minute, 0},
+	} {
+		for i := range 600 {
+			s, k := []schedule{pauseSchedule, stopSchedule(5 * time.Second)}[i%2], overTLS(emptyCertificate)
+			k.now = tc.age
+			k.run(tc.setUp...)
+			began := k.now + within(300*time.Millisecond)
+			at := func() drainTime { return drainTime{schedule: s, now: k.now, passed: k.now - began} }
+			sealed := false
+			for next := 0; !sealed; next = (next + 1) % len(tc.work) {
+				pause, request := within(10*time.Millisecond), k.wrap(query(tc.work[next]))
+				if next == 0 {
+					pause = tc.gap + within(100*time.Millisecond)
+				}
+				for end := k.now + pause; k.now < end && !sealed; k.now += time.Millisecond {
+					sealed = k.now >= began && k.dueInSilence(at())
+				}
+				refused := !sealed && k.now >= began && k.dueBefore(k.kindOf(request), at())
+				if sealed = sealed || refused; sealed && next > 0 || refused && tc.work[next] != ping {
+					t.Fatalf("%s: the drain has cut off %q after %v", name, tc.work[next], at().passed)
+				}
+				k.exchange(request, k.wrap(okWith(0)))
+			}
+			if at().passed > s.patience {
+				t.Fatalf("%s: the drain has taken %v", name, at().passed)
+			}
+		}
+	}
+}

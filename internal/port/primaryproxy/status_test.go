@@ -54,7 +54,8 @@ func TestAllowed(t *testing.T) {
 // refusing is a Prover without evidence, whose session is refused until a time.
 type refusing struct{ until time.Time }
 
-func (refusing) Close() {}
+func (refusing) Close()                     {}
+func (refusing) Vouch(context.Context) bool { return false }
 
 func (r refusing) Prove(context.Context, bool) Proof {
 	if time.Now().Before(r.until) {

@@ -10,12 +10,16 @@ import (
 // But the cause is often a short stall of another node. The commits that wait meanwhile then complete, and a client
 // whose connection was closed would repeat them. So the node first suspends its connections.
 //
-// A suspension only adds a wait. Each response still needs the Gate's proof, for the time of its arrival.
+// For a response, a suspension only adds a wait. It still needs the Gate's proof, for the time of its arrival. Most
+// requests cannot wait so long: see delay.go.
 
 // suspendTime limits a suspension.
 const suspendTime = 10 * time.Second
 
-var errNotResumed = errors.New("the target was given up while the connection was suspended")
+var (
+	errNotResumed = errors.New("the target was given up while the connection was suspended")
+	errLate       = errors.New("the suspension has outlasted the wait")
+)
 
 // suspension is one wait for a majority.
 type suspension struct {
@@ -52,12 +56,14 @@ func (f *Forwarder) Suspend(address string, doubted time.Time) {
 	f.address.Store("")
 }
 
-// await returns when there is no suspension. After an error, nothing may pass.
-func (s *suspensions) await(g *Gate) error {
+// await returns when there is no suspension, or with errLate. late may be nil. After an error, nothing may pass.
+func (s *suspensions) await(g *Gate, late <-chan time.Time) error {
 	for now := s.Load(); now != nil; now = s.Load() {
 		select {
 		case <-now.ended:
 		case <-g.ended:
+		case <-late:
+			return errLate
 		}
 		select {
 		case <-g.ended: // a new target ends both

@@ -11,7 +11,7 @@ import (
 
 // TestSuspend: what arrives during a suspension passes only if the target stays, and a response only with its proof.
 func TestSuspend(t *testing.T) {
-	const request, response = "request", "response"
+	const request, response = "a login", "response" // a login may wait for any time
 	for name, tc := range map[string]struct {
 		age               time.Duration // of the doubt
 		end               func(f *Forwarder, target string)

@@ -207,6 +207,7 @@ type Stream struct {
 	linkStarted     notify.Broadcast
 	readers         map[*Reader]struct{}
 	reading         atomic.Int32              // len(readers)
+	watching        atomic.Int32              // see Watch
 	waiters         map[uint64]chan<- applied // by request number
 	link            *Link                     // the link of the current epoch
 	reindex         *reindex                  // while the node installs a snapshot
@@ -304,7 +305,7 @@ func (s *Stream) Open() error {
 	c := cfg.Cluster
 	c.FS, c.Dir, c.Log, c.Hooks = cfg.FS, cfg.Dir, cfg.Log, cfg.Hooks.Raft
 	c.Machine, c.Buffer = machine{s}, s.spare.sized
-	c.Watched = func() bool { return s.reading.Load() > 0 || s.changed.Waited() }
+	c.Watched = func() bool { return s.reading.Load() > 0 || s.watching.Load() > 0 || s.changed.Waited() }
 	c.Locked, c.Full = s.locked, s.ballast.release
 	c.Extra, c.Heard, c.Answer = s.reportToPeers, s.receivePeerReport, cfg.Requests.Answer
 	if c.StoredHold == nil {
@@ -500,6 +501,12 @@ func (s *Stream) locked() bool {
 	}
 	s.mu.Unlock()
 	return false
+}
+
+// Watch makes this node learn of each commit at once, as it does while it has a reader. Call end once.
+func (s *Stream) Watch() (end func()) {
+	s.watching.Add(1)
+	return func() { s.watching.Add(-1) }
 }
 
 // LinkStarted returns a channel that is closed when this node applies the start of the next link.

@@ -25,6 +25,7 @@ func TestPort(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			x := newPort(t, name == "maria")
 			x.visible()
+			x.quickCancel()
 			x.lowQuota()
 			x.emergency()
 			x.unacknowledged()
@@ -115,9 +116,6 @@ func (x *port) must(sql string) {
 
 const waitingCommits = " FROM information_schema.processlist WHERE state LIKE 'Waiting for semi-sync ACK%'"
 
-// portWindow is the silence below which the port may pass a response unchecked: see docs/primary-listen.md.
-const portWindow = 50 * time.Millisecond
-
 // stopAndCommit stops replication, and begins a commit. MariaDB confirms it, because it is cancelled.
 func (x *port) stopAndCommit() <-chan error {
 	x.node.Insist("source", "stop")
@@ -127,13 +125,62 @@ func (x *port) stopAndCommit() <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- x.exec("INSERT INTO d.t VALUES (1)") }()
 	rig.AwaitValue(x.t, x.db, "SELECT COUNT(*)"+waitingCommits, "1")
-	time.Sleep(portWindow)
 	x.must("SELECT * FROM d.t") // reads go on
 	if x.maria {
 		rig.Execute(x.t, x.db, "SELECT id INTO @id"+waitingCommits+"; KILL QUERY @id")
 		rig.AwaitValue(x.t, x.db, "SELECT COUNT(*)"+waitingCommits, "0")
 	}
 	return result
+}
+
+// quickCancel: the other nodes hang, and a busy client cancels its commit at once. MariaDB confirms that commit
+// before any node can suspect a fault.
+func (x *port) quickCancel() {
+	if !x.maria {
+		return
+	}
+	t, others := x.t, []*rig.Node{x.c.Nodes["n2"], x.c.Nodes["n3"]}
+	dial := func(address string) *wire.Client {
+		c, err := wire.Dial(t.Context(), wire.ClientConfig{
+			Address: address, User: "app", Password: []byte("app"), TLSMode: wire.TLSPreferred,
+			ConnectTimeout: wait.Limit(), ReadTimeout: wait.Limit(),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	client, killer := dial(x.node.Primary()), dial(x.db.Addr())
+	defer func() { _, _ = client.Close(), killer.Close() }()
+	for _, n := range others {
+		n.Freeze()
+	}
+	result := make(chan error, 1)
+	go func() {
+		_, err := client.Exec(t.Context(), "INSERT INTO d.t VALUES (5)")
+		result <- err
+	}()
+	for late := time.Now().Add(wait.Limit()); len(result) == 0 && time.Now().Before(late); { // without a pause
+		found, err := killer.Query(t.Context(), "SELECT id"+waitingCommits)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(found.Rows) > 0 {
+			if _, err := killer.Exec(t.Context(), "KILL QUERY "+string(found.Rows[0][0])); err != nil {
+				t.Fatal(err)
+			}
+			break
+		}
+	}
+	rig.AwaitValue(t, x.db, "SELECT COUNT(*) FROM d.t WHERE id = 5", "1")
+	x.node.Await("the held response", func(s api.Status) bool { return s.Port.Holding > 0 || len(result) > 0 })
+	if len(result) > 0 {
+		t.Errorf("no majority has the commit, but the client has got its response: %v", <-result)
+	}
+	for _, n := range others {
+		n.Thaw()
+	}
+	x.awaitSafe()
 }
 
 // unacknowledged ends with a source that is stopped.

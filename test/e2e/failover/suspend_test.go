@@ -50,21 +50,24 @@ func (x *partitions) suspend(id int, ways []rig.Way) (s suspended) {
 	return s
 }
 
-// majorityReturns: no node has a majority for a moment. All statements then get their responses.
+// majorityReturns: no node has a majority for a moment. The commit that has reached the source then gets its response.
+// The statements that n1 would have to delay fail, and have no effect.
 func (x *partitions) majorityReturns() {
 	rig.Execute(x.t, x.source, "CREATE TABLE d.held (id INT PRIMARY KEY)")
 	s := x.suspend(1, append(waysOf("n1", "n2", "n3"), waysOf("n2", "n3")...))
-	time.Sleep(200 * time.Millisecond) // so that a read could pass
-	if len(s.commit)+len(s.write)+len(s.read) > 0 {
-		x.t.Error("a statement has ended without a majority")
-	}
-	x.hosts.Heal()
-	for name, result := range map[string]<-chan error{"commit": s.commit, "write": s.write, "read": s.read} {
-		if err := <-result; err != nil {
-			x.t.Errorf("the %s, after the majority has returned: %v", name, err)
+	for name, result := range map[string]<-chan error{"write": s.write, "read": s.read} {
+		if err := <-result; !rig.LostConnection(err) {
+			x.t.Errorf("the %s without a majority: %v", name, err)
 		}
 	}
-	rig.AwaitValue(x.t, x.source, "SELECT COUNT(*) FROM d.held", "2")
+	if len(s.commit) > 0 {
+		x.t.Error("the commit has ended without a majority")
+	}
+	x.hosts.Heal()
+	if err := <-s.commit; err != nil {
+		x.t.Errorf("the commit, after the majority has returned: %v", err)
+	}
+	rig.AwaitValue(x.t, x.source, "SELECT GROUP_CONCAT(id) FROM d.held", "1")
 	x.settle()
 	x.equal()
 }

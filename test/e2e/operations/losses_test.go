@@ -84,9 +84,6 @@ func (r *round) after(k kind, c commit) bool {
 	return false
 }
 
-// portWindow is how long a commit can wait before primary-listen must hold its confirmation.
-const portWindow = 500 * time.Millisecond
-
 // exceptionsFor returns the exceptions whose conditions a commit meets. They count only if the verdict has
 // named them beforehand.
 func (r *round) exceptionsFor(c commit) (ids []verdict.ExceptionID) {
@@ -105,9 +102,6 @@ func (r *round) exceptionsFor(c commit) (ids []verdict.ExceptionID) {
 	add(verdict.ExceptUnwatched, unknown && c.By.server.proxied)
 	add(verdict.ExceptMariaStop, unknown && r.mariaDB())
 	add(verdict.ExceptMariaCancel, cancelled)
-	if c.By.route() == forwarded {
-		add(verdict.ExceptPortWindow, stopped && c.Confirmed.Sub(c.Sent) < portWindow)
-	}
 	return ids
 }
 
