@@ -9,33 +9,26 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/internal/admin/api"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 )
 
-// TestLeaderStops: when the leader is stopped, another node becomes the leader without an election.
-// The election timeout is much longer than this takes.
+// TestLeaderStops: when the leader is stopped, another node leads before its process has ended. The election timeout
+// is so long that only a handover explains that.
 func TestLeaderStops(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
 	ctx := context.Background()
 	dir := rig.Dir(t)
 	src := rig.StartSource(t, dir, mysqltest.Options{Name: "source"})
-	const timeout = 100 * time.Second
-	c := rig.NewCluster(
-		t,
-		dir,
-		src,
-		1,
-		"--election-timeout",
-		timeout.String(),
-	) // start it alone, because the members of a list begin with an election
+	// It starts alone, because the members of a list begin with an election.
+	c := rig.NewCluster(t, dir, src, 1, "--election-timeout", "100s")
 	c.Add("n2", c.Nodes["n1"])
 	c.Add("n3", c.Nodes["n2"])
 	if err := src.Exec(ctx, "CREATE DATABASE e2e; CREATE TABLE e2e.t (a INT PRIMARY KEY)"); err != nil {
@@ -44,15 +37,15 @@ func TestLeaderStops(t *testing.T) {
 	rig.Everywhere(t, c) // a node that has not applied all changes of the members cannot become the leader
 	for round := range 2 {
 		old := c.AwaitLeader()
-		began := time.Now()
 		old.Stop()
-		stopped := time.Since(began)
-		leader := c.AwaitLeader()
-		if took := time.Since(began); took > timeout/2 {
-			t.Errorf("%s leads %v after %s was stopped: was there an election?", leader.Name, took, old.Name)
+		knowsSuccessor := func(n *rig.Node) bool {
+			st, err := n.Status()
+			return err == nil && st.Cluster.Leader != "" && st.Cluster.Leader != old.Name
 		}
-		t.Logf("%s stopped within %v; %s leads and follows the source %v after SIGTERM, with an election timeout of %v",
-			old.Name, stopped.Round(time.Millisecond), leader.Name, time.Since(began).Round(time.Millisecond), timeout)
+		if !slices.ContainsFunc(c.Fit(), knowsSuccessor) {
+			t.Errorf("%s has ended before another node has become the leader", old.Name)
+		}
+		c.AwaitLeader()
 		if err := src.Exec(ctx, fmt.Sprintf("INSERT INTO e2e.t VALUES (%d)", round)); err != nil {
 			t.Fatal(err)
 		}
