@@ -95,12 +95,7 @@ func backupTestCommand(p cli.Process) *cobra.Command {
 		if result.Tested, err = run.test(ctx, r); err == nil {
 			err = out.Data(result)
 		}
-		// The first exit code counts, and a failed test matters most.
-		if err = errors.Join(run.failed, err, run.trouble); err != nil {
-			return cli.WithCode(cli.ExitFailed, err)
-		}
-		return errors.Join(cli.Unfinished(despite.Open(run.doubts...), "the test has passed",
-			"`kingbus check` says how to get a backup without a doubt"), run.unchecked)
+		return run.exit(despite, err)
 	}
 	return cmd
 }
@@ -124,6 +119,25 @@ type backupTests struct {
 	doubts    []cli.Reason
 	// failedFrom has the backup at which each failed test has begun, by the backup that has failed.
 	failedFrom map[string]string
+}
+
+// exit returns the error of the command. err is why the last test has no result.
+func (b *backupTests) exit(despite *cli.Despite, err error) error {
+	// The first exit code counts, and a failed test matters most.
+	if err = errors.Join(b.failed, err, b.trouble); err != nil {
+		return cli.WithCode(cli.ExitFailed, err)
+	}
+	return errors.Join(cli.Unfinished(despite.Open(b.doubts...), "the test has passed",
+		"`kingbus check` says how to get a backup without a doubt"), b.unchecked)
+}
+
+// record stores the result of a test. It reads the doubts of the backup afterwards, because the result can end one.
+func (b *backupTests) record(ctx context.Context, from *archived.Archive, t restorer.Tested, skipped bool) {
+	b.trouble = errors.Join(b.trouble, restorer.RecordTest(ctx, from, t))
+	if t.Passed() && !skipped {
+		doubts, err := restorer.DoubtsOf(ctx, from, t.Backup)
+		b.doubts, b.trouble = backupReasons(doubts...), errors.Join(b.trouble, err)
+	}
 }
 
 // catchUp tests the skipped backups, oldest first, so that each test can begin where the previous one has ended.
@@ -180,11 +194,7 @@ func (b *backupTests) test(ctx context.Context, r restorer.Request) (t restorer.
 	p.DoubtIf(len(t.Warnings) > 0, cli.HasWarnings)
 	p.DoubtIf(t.Alone != "" && !r.CatchUp, "the backup was tested without the binlog")
 	b.unchecked = errors.Join(b.unchecked, uncheckedBy(t, since))
-	b.trouble = errors.Join(b.trouble, restorer.RecordTest(ctx, from, t)) // first, because it can end a doubt
-	if t.Passed() && !r.CatchUp {
-		doubts, err := restorer.DoubtsOf(ctx, from, t.Backup)
-		b.doubts, b.trouble = backupReasons(doubts...), errors.Join(b.trouble, err)
-	}
+	b.record(ctx, from, t, r.CatchUp)
 	if !t.Passed() && t.Alone == "" {
 		b.failedFrom[t.Backup] = t.Restored
 	}
