@@ -57,13 +57,13 @@ func TypedVariables(text string) (all []Variable, _ error) {
 		if c := text[m[0]]; c == '#' || c == ';' {
 			continue
 		}
-		line := 1 + strings.Count(text[:m[0]], "\n")
+		line := func() int { return 1 + strings.Count(text[:m[0]], "\n") }
 		if m[2] < 0 || !nameRE.MatchString(exportRE.ReplaceAllString(text[m[2]:m[3]], "")) {
-			return nil, fmt.Errorf("line %d is no assignment: write NAME=VALUE, or begin a comment with #", line)
+			return nil, fmt.Errorf("line %d is no assignment: write NAME=VALUE, or begin a comment with #", line())
 		}
 		if !plainValueRE.MatchString(text[m[4]:m[5]]) {
 			return nil, fmt.Errorf("the value in line %d is ambiguous: put it in single quotes, and give a comment "+
-				"its own line", line)
+				"its own line", line())
 		}
 		name := exportRE.ReplaceAllString(text[m[2]:m[3]], "")
 		all = append(all, Variable{name, unquote(text[m[4]:m[5]]), m[0], m[1]})

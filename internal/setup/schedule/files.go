@@ -239,6 +239,9 @@ func (p *Plan) update(w wantedVariable, old string) string {
 	return strings.TrimSpace(w.value + " " + old)
 }
 
+// maxVariables limits the variables that are copied into backup.env, because each one may cost a pass over that file.
+const maxVariables = 1000
+
 // wantedVariables returns the variables of a new backup.env, or those that an existing one should have.
 func (p *Plan) wantedVariables(cfg config.Archive, exists bool) ([]wantedVariable, error) {
 	all := []wantedVariable{{"KINGBUS_ARCHIVE", cfg.URL, "archive"}}
@@ -267,7 +270,8 @@ func (p *Plan) wantedVariables(cfg config.Archive, exists bool) ([]wantedVariabl
 	if !given && (exists && !replacing || store.Dir(cfg.URL) != "") {
 		return all, nil
 	}
-	text, err := textfile.Read(cmp.Or(p.opts.EnvironmentFile, p.on.Root+NodeEnvironment), textfile.MaxSize)
+	path := cmp.Or(p.opts.EnvironmentFile, p.on.Root+NodeEnvironment)
+	text, err := textfile.Read(path, textfile.MaxSize)
 	if err != nil && (given || !errors.Is(err, fs.ErrNotExist)) {
 		return nil, &UsageError{err}
 	}
@@ -277,10 +281,14 @@ func (p *Plan) wantedVariables(cfg config.Archive, exists bool) ([]wantedVariabl
 			return nil, refuse("--environment-file: %s: %w", p.opts.EnvironmentFile, err)
 		}
 	}
+	variables = slices.DeleteFunc(variables, func(v machine.Variable) bool {
+		return !given && !bucketVariable.MatchString(v.Name)
+	})
+	if len(variables) > maxVariables {
+		return nil, refuse("%s has more than %d variables: give --environment-file with only those that the "+
+			"backup needs", path, maxVariables)
+	}
 	for _, v := range variables {
-		if !given && !bucketVariable.MatchString(v.Name) {
-			continue
-		}
 		if strings.HasPrefix(v.Value, "/etc/kingbus/") {
 			p.warn("%s names a file in /etc/kingbus, which the user mysql cannot read. Copy that file into %s, and "+
 				"correct %s", v.Name, Dir, SettingsFile)

@@ -265,6 +265,9 @@ func TestObstacles(t *testing.T) {
 		"mount the archive":     func(x *scheduling, _ *Options) { x.archive.URL = "file:///srv/none" },
 		"systemd hides":         func(x *scheduling, _ *Options) { x.archive.URL = "file:///home/archive" },
 		"Leave out --compare":   func(x *scheduling, _ *Options) { x.enabled = nil },
+		"more than 1000 variables": func(x *scheduling, s *Options) {
+			s.EnvironmentFile = x.put("/env", strings.Repeat("A=1\n", maxVariables+1))
+		},
 	} {
 		x := newScheduling(t, "file:///srv/archive")
 		s := Options{From: []string{"r1"}, PasswordFile: "-", Compare: true}
