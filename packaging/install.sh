@@ -59,11 +59,15 @@ install)
 	copy "$share/kingbus" packaging/kingbus.yaml
 	# For the machines of MySQL. The operator installs them there.
 	copy "$share/kingbus/mysql" packaging/mysql/kingbus-handover.conf
-	copy "$share/doc/kingbus" README.md CHANGELOG.md SECURITY.md LICENSE*
+	copy "$share/doc/kingbus" README.md CHANGELOG.md SECURITY.md ARCHITECTURE.md CONTRIBUTING.md LICENSE*
 	copy "$share/doc/kingbus" monitoring/alerts.yml monitoring/alertmanager.yml monitoring/dashboard.json
-	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg docs/*.png
+	copy "$share/doc/kingbus/docs" docs/*.md docs/*.svg docs/*.png docs/*.json
 	for part in format internals outage; do
 		copy "$share/doc/kingbus/docs/$part" docs/$part/*.md
+	done
+	# The pages link to these.
+	for file in test/cdc/README.md test/e2e/failover/testdata/read-only.md internal/admin/webhook/testdata/message.json; do
+		copy "$share/doc/kingbus/${file%/*}" $file
 	done
 	if system; then
 		sh packaging/preinstall.sh

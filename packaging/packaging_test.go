@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -95,6 +96,9 @@ func TestInstall(t *testing.T) {
 		if !strings.HasPrefix(path, "/opt/kb/") {
 			t.Errorf("%s is not below PREFIX", path)
 		}
+		if filepath.Ext(path) == ".md" {
+			checkLinks(t, filepath.Join(to, path))
+		}
 	}
 	unit, err := os.ReadFile(filepath.Join(to, "opt/kb/lib/systemd/system/kingbus@.service"))
 	if err != nil {
@@ -114,6 +118,19 @@ func TestInstall(t *testing.T) {
 	}
 	if left := files(t, to); len(left) != 1 {
 		t.Errorf("after make uninstall, there are %v", left)
+	}
+}
+
+// checkLinks checks that the relative links of a page lead to files.
+func checkLinks(t *testing.T, page string) {
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, link := range regexp.MustCompile(`\]\(([^):# ]+)[)#]`).FindAllStringSubmatch(string(text), -1) {
+		if _, err := os.Stat(filepath.Join(filepath.Dir(page), link[1])); err != nil {
+			t.Errorf("%s has a broken link: %v", page, err)
+		}
 	}
 }
 

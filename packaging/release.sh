@@ -41,7 +41,9 @@ for platform; do
 	tree=$work/$name
 	GOOS=$os GOARCH=$arch "$GO" build -trimpath -ldflags "$LDFLAGS" -o "$tree/bin/kingbus" ./cmd/kingbus
 	GOOS=$os GOARCH=$arch packaging/licenses.sh >"$tree/LICENSES-THIRD-PARTY"
-	cp --parents README.md CHANGELOG.md SECURITY.md LICENSE docs/*.{md,svg,png} docs/*/*.md "$tree"
+	cp --parents README.md CHANGELOG.md SECURITY.md ARCHITECTURE.md CONTRIBUTING.md LICENSE docs/*.{md,svg,png,json} \
+		docs/*/*.md test/cdc/README.md test/e2e/failover/testdata/read-only.md \
+		internal/admin/webhook/testdata/message.json "$tree"
 	[ "$os" != linux ] || cp --parents monitoring/{alerts.yml,alertmanager.yml,dashboard.json} \
 		packaging/{install.sh,{pre,post}{install,remove}.sh,kingbus*,backup.env,mysql/*} "$tree"
 	pack "$name.tar.gz" "$work" "$name"
