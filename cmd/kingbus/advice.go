@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"strings"
 
 	"kingbus/cmd/kingbus/internal/cli"
@@ -10,14 +9,15 @@ import (
 )
 
 // printAdvice prints the way on of a failure. If that is to add flags, the whole command precedes the other ways.
-func printAdvice(w io.Writer, f api.Failure, args []string) {
+func printAdvice(p cli.Process, f api.Failure) {
+	w := p.Stderr
 	first, others := f.Advice(), ""
 	if before, after, found := strings.Cut(first, "add "+f.Flags+". "); found && f.Flags != "" {
 		first, others = before+"add "+f.Flags, after
 	}
 	fmt.Fprintf(w, "what to do: %s\n", cli.Printable(first))
 	if f.Flags != "" {
-		fmt.Fprintf(w, "  %s\n", cli.Printable(cli.WithFlags(args, f.Flags)))
+		fmt.Fprintf(w, "  %s\n", p.CommandLine(strings.Fields(f.Flags)...))
 	}
 	if others != "" {
 		fmt.Fprintln(w, cli.Printable(others))

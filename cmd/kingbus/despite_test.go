@@ -41,6 +41,7 @@ func TestDespite(t *testing.T) {
 			replay + " --to=latest --despite memory", plan("import"), 1,
 			replay + " --to=latest --despite memory --despite import",
 		},
+		{"switchover db2 --despite loss", nil, cli.ExitUsage, ""},
 		{replay + " --to latest --dry-run --strict --despite memory,import", plan("import"), 0, ""},
 		{replay + " --to latest --dry-run --skip-gtid 0-1-5", plan("skip"), 0, ""},
 		{replay + " --to latest --despite all", plan("import"), cli.ExitUsage, ""},

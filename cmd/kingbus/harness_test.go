@@ -98,7 +98,7 @@ func environ() []string {
 }
 
 func kingbus(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, os.Args[0], args...)
+	cmd := exec.CommandContext(ctx, os.Args[0], launch.Override(args)...)
 	cmd.Env = append(environ(), beKingbus+"=1")
 	return cmd
 }
@@ -142,7 +142,7 @@ func callWith(t *testing.T, stdin io.Reader, env []string, args ...string) resul
 				settings = file
 			}
 		}
-		code = run(ctx, args, cli.Process{
+		code = run(ctx, launch.Override(args), cli.Process{
 			Stdin: stdin, Stdout: &out, Stderr: &errs, Environ: append(environ(), env...), Settings: settings,
 		})
 	}

@@ -63,7 +63,7 @@ func run(ctx context.Context, args []string, p cli.Process) int {
 	if !errors.Is(err, cli.ErrLogged) {
 		fmt.Fprintf(p.Stderr, "kingbus: %v\n", err)
 		if answer := (*api.Error)(nil); errors.As(err, &answer) && answer.Advice() != "" {
-			printAdvice(p.Stderr, answer.Failure, args)
+			printAdvice(p, answer.Failure)
 		}
 	}
 	return cli.ExitCode(err)

@@ -75,7 +75,7 @@ func UndoFailure(err error) api.Failure {
 		_, f = FailureOf(&failure{api.CodeConflict, err, why.Next})
 	}
 	if offer := (*undo.Offer)(nil); errors.As(err, &offer) {
-		f.Flags, f.CascadedIn = offer.Flags, undo.CascadedIn(err)
+		f.Flags, f.Range, f.CascadedIn = offer.Flags, offer.Range, undo.CascadedIn(err)
 	}
 	return f
 }

@@ -1,5 +1,7 @@
 package api
 
+import "kingbus/internal/recovery/undo"
+
 // Failure is the body of every error of the API.
 type Failure struct {
 	// Error describes the error for people.
@@ -16,6 +18,8 @@ type Failure struct {
 	// CascadedIn is the GTID or position of the first transaction that may have cascaded, if that is why an undo is
 	// refused. `kingbus undo --restore-cascades` needs a backup from before it.
 	CascadedIn string `json:"cascaded_in,omitempty"`
+	// Range has the times that an undo with Flags needs to select the same transactions.
+	Range *undo.Range `json:"range,omitempty"`
 }
 
 // ReasonNotReceiving is the Reason for mysqlctl.ErrNotReceiving.

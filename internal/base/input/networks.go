@@ -13,9 +13,13 @@ const maxNetworks = 256
 // Networks is a list of IP networks.
 type Networks []netip.Prefix
 
-// ParseNetworks reads addresses and networks in CIDR notation, separated by commas or spaces.
+// ParseNetworks reads addresses and networks in CIDR notation, separated by commas or spaces. The word "all" means
+// 0.0.0.0/0,::/0.
 func ParseNetworks(text string) (list Networks, err error) {
 	for word := range strings.FieldsSeq(strings.ReplaceAll(Unquote(text), ",", " ")) {
+		if strings.EqualFold(word, "all") {
+			list, word = append(list, netip.PrefixFrom(netip.IPv4Unspecified(), 0)), "::/0"
+		}
 		network, err := netip.ParsePrefix(word)
 		if ip, notIP := netip.ParseAddr(strings.Trim(word, "[]")); notIP == nil {
 			if ip.IsUnspecified() { // as a network, it would have no client

@@ -9,6 +9,7 @@ import (
 func TestNetworks(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                             "",
+		"'ALL'":                        "0.0.0.0/0,::/0",
 		"10.0.1.7/24, 10.0.2.9 [::1],": "10.0.1.0/24,10.0.2.9/32,::1/128",
 		"'::ffff:10.0.0.0/104'":        "10.0.0.0/8",
 		"fe80::1%eth0\nFD00::/8":       "fe80::1/128,fd00::/8",

@@ -1,8 +1,10 @@
 package input
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
+	"unicode/utf8"
 )
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]+$`)
@@ -13,5 +15,21 @@ func Shell(word string) string {
 	if plainWord.MatchString(word) {
 		return word
 	}
+	if !utf8.ValidString(word) || Printable(word) != word {
+		return escaped(word)
+	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// escaped returns a word with characters that cannot be printed, such as a line break, in the shell's form $'…'.
+func escaped(word string) string {
+	text := []byte("$'")
+	for _, c := range []byte(word) {
+		if c < ' ' || c > '~' || c == '\'' || c == '\\' {
+			text = fmt.Appendf(text, `\%03o`, c)
+		} else {
+			text = append(text, c)
+		}
+	}
+	return string(text) + "'"
 }

@@ -20,7 +20,7 @@ const (
 
 // newOffer returns an Offer that begins with its flags. others has the further ways on, as sentences.
 func newOffer(why, purpose, flags, others string) *Offer {
-	return &Offer{Refusal{why, purpose + ", add " + flags + ". " + others}, flags}
+	return &Offer{Refusal: Refusal{why, purpose + ", add " + flags + ". " + others}, Flags: flags}
 }
 
 func offerNewTable(why, others string) *Offer {

@@ -30,9 +30,7 @@ func (j *job) choose(ctx context.Context, beginnings *spool) error {
 		}
 	}
 	if len(j.req.Transactions) == 0 {
-		return j.searcher().Run(ctx, search.Request{Filter: j.req.Filter}, true, func(l search.Line) error {
-			return j.searched(l, add)
-		})
+		return j.chooseMatches(ctx, add)
 	}
 	caughtUp := j.catchUp(ctx) == nil // otherwise, the transactions may be here all the same
 	all, err := j.locate(ctx)
@@ -53,6 +51,34 @@ func (j *job) choose(ctx context.Context, beginnings *spool) error {
 		}
 	}
 	return nil
+}
+
+// chooseMatches adds the transactions that the filters match, and notes their range of time.
+func (j *job) chooseMatches(ctx context.Context, add func(binlog.Position) error) error {
+	var newest time.Time
+	return j.searcher().Run(ctx, search.Request{Filter: j.req.Filter}, true, func(l search.Line) error {
+		switch {
+		case l.Match != nil && l.Match.Time.After(newest):
+			newest = l.Match.Time
+		case l.Done != nil && !l.Done.Until.IsZero():
+			j.plan.Range = rangeOf(j.req.Filter, *l.Done, newest)
+		}
+		return j.searched(l, add)
+	})
+}
+
+// rangeOf returns the range of a search. newest is the latest time of a match.
+func rangeOf(f search.Filter, done search.Summary, newest time.Time) *Range {
+	// The binlog has microseconds, so rounding up changes no comparison.
+	rounded := func(t time.Time) time.Time { return t.Add(time.Microsecond - 1).Truncate(time.Microsecond) }
+	r := &Range{Until: rounded(done.Until)}
+	if !r.Until.After(newest) { // the search has ended at its last transaction, but a range lacks its end
+		r.Until = newest.UTC().Add(time.Microsecond)
+	}
+	if !f.Since.IsZero() || f.SinceSecondsAgo != nil {
+		r.Since = rounded(done.Since)
+	}
+	return r
 }
 
 // searcher returns a Searcher that reads definitions with the account of the request.

@@ -35,6 +35,8 @@ type Plan struct {
 	First        Transaction `json:"first"`
 	Last         Transaction `json:"last"`
 	Tables       []TablePlan `json:"tables"`
+	// Range is missing if the request names the transactions.
+	Range *Range `json:"range,omitempty"`
 	// Groups sorts the transactions that filters have matched, if there are several. It has at most 100 entries,
 	// and begins with the group of the largest transaction.
 	Groups []Group `json:"groups,omitempty"`
@@ -73,6 +75,14 @@ type Plan struct {
 	RestoreTables string `json:"restore_tables,omitempty"`
 	// Complete is false if the script must be discarded, because rows were changed later, or there are doubts.
 	Complete bool `json:"complete"`
+}
+
+// Range has the times, by the source's clock, with which a later request selects the same transactions. An age or an
+// open end would select others by then.
+type Range struct {
+	// Since is missing if the request has no beginning.
+	Since time.Time `json:"since,omitzero"`
+	Until time.Time `json:"until"`
 }
 
 // Transaction names a transaction.

@@ -72,6 +72,8 @@ func (r *Refusal) Error() string { return r.Why }
 type Offer struct {
 	Refusal
 	Flags string
+	// Range is that of the plan so far, or nil.
+	Range *Range
 }
 
 // IgnoreCascades is Offer.Flags if cascades are the only obstacle.
@@ -95,7 +97,12 @@ func (u *Undoer) Run(ctx context.Context, req Request, emit func(Line) error) er
 		return err
 	}
 	req.SkipChanged = req.SkipChanged || req.Batch > 0
-	return u.newJob(req, emit).run(ctx)
+	j := u.newJob(req, emit)
+	err := j.run(ctx)
+	if offer, ok := errors.AsType[*Offer](err); ok {
+		offer.Range = j.plan.Range
+	}
+	return err
 }
 
 func (u *Undoer) newJob(req Request, emit func(Line) error) *job {

@@ -46,6 +46,11 @@ func (s Setting) hasParts() bool {
 	return slices.Contains([]string{"ALGORITHMS", "NETWORKS", "TABLES"}, s.Value) || strings.HasSuffix(s.Value, ",…")
 }
 
+// IsList reports whether a key is that of a setting whose value can have several parts.
+func IsList(key string) bool {
+	return slices.ContainsFunc(Settings(), func(s Setting) bool { return s.Key == key && s.hasParts() })
+}
+
 const envPrefix = "KINGBUS_"
 
 // minElection is the shortest election timeout, because a node counts twelve ticks in that time.

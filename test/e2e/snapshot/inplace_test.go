@@ -17,6 +17,7 @@ import (
 
 	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/backup/scratch"
+	"kingbus/test/kit/launch"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -363,7 +364,7 @@ func (s *site) killsRestore() {
 	script := "#!/bin/sh\ncase $* in *--sync-relay-log=0*) set -- \"$@\" --socket=held ;; esac\nexec %s \"$@\"\n"
 	s.must(os.WriteFile(mysqld, fmt.Appendf(nil, script, s.mysqld), 0o755))
 	cmd := s.command("restore", "into", clone, "--in-place", "--to=latest")
-	cmd.Args = append(cmd.Args, "--mysqld", mysqld)
+	cmd.Args = launch.Override(append(cmd.Args, "--mysqld", mysqld))
 	s.must(cmd.Start())
 	wait.For(s, "the scratch server of the replay", func() error {
 		_, err := os.Stat(filepath.Join(clone, "kingbus-clone/data/held"))

@@ -14,9 +14,9 @@ import (
 )
 
 // Command returns a command that runs a kingbus binary. Its environment lacks the settings that the user has
-// for another kingbus.
+// for another kingbus. Later flags override earlier ones: see Override.
 func Command(ctx context.Context, binary string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd := exec.CommandContext(ctx, binary, Override(args)...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		return strings.HasPrefix(variable, "KINGBUS_") && !strings.HasPrefix(variable, "KINGBUS_TEST_")
 	})

@@ -173,6 +173,7 @@ func (r *backupCreation) addFlags(cmd *cobra.Command) {
 	flags.Var((*cli.DurationValue)(&r.cfg.OnceWithin), "once-within",
 		"for timers on several machines: if another machine has begun a backup within this time, wait for it, and "+
 			"copy only if it fails")
+	cli.Repeatable(cmd, "once-within", "password-file", "resume-within") // kingbus-backup.service, and the chart
 	flags.Var((*bandwidth)(&r.cfg.Bandwidth), "copy-bandwidth", "copy at most this `SIZE` per second, like 50MiB")
 	flags.Var((*bandwidth)(&r.uploadLimit), "upload-bandwidth", "upload at most this `SIZE` per second, as stored")
 	r.scratch.add(flags)

@@ -157,8 +157,10 @@ func parseTime(flag, s string) (at time.Time, secondsAgo *float64, err error) {
 }
 
 // timeAgo returns the time for an age by this machine's clock.
-func timeAgo(seconds float64) time.Time {
-	return time.Now().Add(-time.Duration(seconds * float64(time.Second)))
+func timeAgo(seconds float64) time.Time { return timeBefore(time.Now(), seconds) }
+
+func timeBefore(t time.Time, seconds float64) time.Time {
+	return t.Add(-time.Duration(seconds * float64(time.Second))).Truncate(time.Microsecond)
 }
 
 // purgedText describes the removed files, or with dryRun the files that would be removed.

@@ -97,6 +97,9 @@ func (f *restoreFlags) run(cmd *cobra.Command, kind restoreKind) error {
 	if plan.SkipGTIDs, err = skipGTIDs(f.skip); err != nil {
 		return cli.UsageError("--skip-gtid: %w", err)
 	}
+	if plan.SecondsAgo != nil { // pinAge replaces this time if the plan names a transaction
+		f.replay.p.Pin("to", "--to", timeAgo(*plan.SecondsAgo).UTC().Format(time.RFC3339Nano))
+	}
 	f.acceptNamed(plan)
 	plan.Server = f.replay.on
 	f.fromBackup.moment, f.fromBackup.into.DryRun = plan, f.dry
@@ -297,7 +300,7 @@ func (r *restoring) plan(ctx context.Context, ask api.PlanRestore) (err error) {
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	pinAge(r.despite, ask, r.found)
+	pinAge(r.p, ask, r.found)
 	err = r.despite.Refuse(reasonsOf(r.found.Doubts)...)
 	r.refused = err != nil
 	return err

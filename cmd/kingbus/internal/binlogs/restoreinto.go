@@ -183,7 +183,7 @@ func (b *backupRestore) run(cmd *cobra.Command) error {
 
 // refuse returns the refusal for some doubts of a plan, or nil.
 func (b *backupRestore) refuse(p restorer.Plan, doubts restore.Doubts) error {
-	pinAge(b.despite, b.moment, p.Plan)
+	pinAge(b.out.Process, b.moment, p.Plan)
 	return b.despite.Refuse(reasonsOf(doubts)...)
 }
 

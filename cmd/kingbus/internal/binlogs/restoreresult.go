@@ -22,9 +22,9 @@ func reasonsOf(doubts restore.Doubts) (reasons []cli.Reason) {
 }
 
 // pinAge lets a printed command end where a plan does. An age names a later moment by then.
-func pinAge(despite *cli.Despite, ask api.PlanRestore, plan restore.Plan) {
+func pinAge(p cli.Process, ask api.PlanRestore, plan restore.Plan) {
 	if ask.SecondsAgo != nil && plan.Next != nil && plan.Next.GTID != "" {
-		despite.Pin("to", "--before-gtid", plan.Next.GTID)
+		p.Pin("to", "--before-gtid", plan.Next.GTID)
 	}
 }
 

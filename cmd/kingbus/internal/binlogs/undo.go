@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -158,7 +159,7 @@ var errDiscarded = errors.New("the plan is not complete")
 func runUndo(
 	ctx context.Context, c *cascadeUndo, despite *cli.Despite, out cli.Printer, req undo.Request, file string,
 ) (err error) {
-	origin := c.origin
+	origin, began := c.origin, time.Now()
 	var result Undone
 	receive := func(w io.Writer) (err error) {
 		if result.Plan, err = c.undo(ctx, req, w, out.Process.Stderr); err == nil && !result.Complete {
@@ -171,6 +172,11 @@ func runUndo(
 	} else if result.Size, err = cli.WriteNew(file, receive); err == nil {
 		result.File = file
 	}
+	chosen := result.Range
+	if refusal, ok := errors.AsType[*api.Error](err); ok {
+		chosen = refusal.Range
+	}
+	pinRange(origin, req.Filter, chosen, began)
 	if err != nil && !errors.Is(err, errDiscarded) {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -50,6 +51,29 @@ func groupChanges(g undo.Group) string {
 		}
 	}
 	return strings.Join(list, ", ")
+}
+
+// pinRange gives printed commands the absolute times of an undo, so that they select the same transactions later.
+// chosen is nil if the node has not named its range. The ages then count from began, by this machine's clock.
+func pinRange(o *binlogOrigin, f search.Filter, chosen *undo.Range, began time.Time) {
+	pin := func(flag string, at time.Time) {
+		text := at.UTC().Format(time.RFC3339Nano)
+		o.p.Pin(flag, "--"+flag, text)
+		_ = o.cmd.Flags().Set(flag, text) // for undoWith; the flag takes any text
+	}
+	switch {
+	case f.SinceSecondsAgo == nil:
+	case chosen != nil:
+		pin("since", chosen.Since)
+	default:
+		pin("since", timeBefore(began, *f.SinceSecondsAgo))
+	}
+	switch {
+	case chosen != nil && (f.Until.IsZero() || f.Until.After(chosen.Until)):
+		pin("until", chosen.Until)
+	case f.UntilSecondsAgo != nil:
+		pin("until", timeBefore(began, *f.UntilSecondsAgo))
+	}
 }
 
 // refuseDoubts returns the error for a plan with doubts. It begins with a command that avoids them, if there is one.
@@ -118,7 +142,7 @@ func undoWith(flags *pflag.FlagSet, args, replaced []string) (command string, di
 			}
 		}
 	})
-	return cli.Printable(cli.WithFlags(words, "")), same < len(args)
+	return cli.CommandLine(words), same < len(args)
 }
 
 // groupFilters returns filters that all rows of a group pass, and the names of the flags that they replace.

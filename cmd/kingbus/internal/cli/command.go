@@ -76,9 +76,6 @@ func Listing[T any](p Process, cmd *cobra.Command, op api.Read[T],
 	})
 }
 
-// WithFlags returns the user's command line with further flags.
-func WithFlags(args []string, flags string) string { return commandLine(args, strings.Fields(flags)) }
-
 // otherNames has words that people use for subcommands.
 var otherNames = map[string][]string{
 	"add":    {"create", "new"},

@@ -5,13 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-
-	"kingbus/internal/base/input"
 )
 
 // A command does not exit with 0 if it knows that its result may be wrong, unless the operator has accepted exactly
@@ -28,9 +25,6 @@ type Reason struct{ Code, Text string }
 type Despite struct {
 	p               Process
 	known, accepted []string
-	// pinned is a flag that Command leaves out, and pin what it adds instead.
-	pinned string
-	pin    []string
 }
 
 // DespiteFlag adds --despite to a command. codes are all that the command can refuse with. Without any, they are
@@ -39,6 +33,7 @@ func DespiteFlag(cmd *cobra.Command, p Process, codes ...string) *Despite {
 	d := &Despite{p: p, known: codes}
 	cmd.Flags().Var(despiteValue{d}, "despite", "go on although the result may be wrong for the reasons with these "+
 		"`CODES`: "+cmp.Or(strings.Join(codes, ", "), "those of the findings that a refusal names"))
+	Repeatable(cmd, "despite")
 	return d
 }
 
@@ -62,9 +57,6 @@ func (d *Despite) Accept(codes ...string) { d.accepted = append(d.accepted, code
 
 // Accepted returns the accepted codes, for a node that applies them.
 func (d *Despite) Accepted() []string { return d.accepted }
-
-// Pin makes the printed command use other arguments instead of a flag whose meaning changes with time, like --to 2h.
-func (d *Despite) Pin(flag string, instead ...string) { d.pinned, d.pin = flag, instead }
 
 // Open returns the reasons that are not accepted.
 func (d *Despite) Open(reasons ...Reason) []Reason {
@@ -111,14 +103,10 @@ func Unfinished(open []Reason, state, next string) error {
 
 // Command returns the user's command line with further arguments, and with the flag that accepts some reasons.
 func (d *Despite) Command(open []Reason, more ...string) string {
-	args := d.p.args
-	if d.pinned != "" {
-		args = withoutFlag(args, d.pinned)
-	}
 	if len(open) > 0 {
 		more = append(more, "--despite", Codes(open))
 	}
-	return Printable(commandLine(args, slices.Concat(d.pin, more)))
+	return d.p.CommandLine(more...)
 }
 
 // Codes returns the value of --despite for some reasons.
@@ -137,30 +125,3 @@ func reasonLines(reasons []Reason) (text string) {
 	}
 	return text
 }
-
-// withoutFlag removes a flag that has a value.
-func withoutFlag(args []string, name string) (rest []string) {
-	for i := 0; i < len(args); i++ {
-		if args[i] == "--"+name {
-			i++
-		} else if !strings.HasPrefix(args[i], "--"+name+"=") {
-			rest = append(rest, args[i])
-		}
-	}
-	return rest
-}
-
-// commandLine returns a command for the shell. No flag takes a secret, but people may write a login into a URL.
-func commandLine(args, more []string) string {
-	end := slices.Index(args, "--")
-	if end < 0 {
-		end = len(args)
-	}
-	words := slices.Concat([]string{"kingbus"}, args[:end], more, args[end:])
-	for i, word := range words {
-		words[i] = input.Shell(urlLogin.ReplaceAllString(word, "://"))
-	}
-	return strings.Join(words, " ")
-}
-
-var urlLogin = regexp.MustCompile(`://[^/?]*@`)

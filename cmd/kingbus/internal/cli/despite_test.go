@@ -14,7 +14,7 @@ func TestPrintedCommand(t *testing.T) {
 	p := Process{Stdin: strings.NewReader("b,c\n"), Stderr: io.Discard}.ForRun(args)
 	d := DespiteFlag(&cobra.Command{}, p, "a", "b", "c")
 	d.Accept("a")
-	d.Pin("to", "--before-gtid", "0-1-2")
+	p.Pin("to", "--before-gtid", "0-1-2")
 	err := d.Ask(t.Context(), Reason{"c", "x"}, Reason{"a", "y"}, Reason{"b", "z\x1b"}, Reason{"c", "w"})
 	const want = "kingbus restore --archive=s3://b/p --as file:///a@b --before-gtid 0-1-2 --despite b,c -- 'shop.*'"
 	if err == nil || !strings.HasSuffix(err.Error(), want) || strings.Contains(err.Error(), "\x1b") {

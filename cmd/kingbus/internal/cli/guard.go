@@ -25,6 +25,7 @@ const AcceptKey = "accept-key"
 func AcceptKeyFlag(cmd *cobra.Command) {
 	cmd.Flags().Var(&acceptedKeys{cmd: cmd}, AcceptKey, "for this command, also trust a managed server with this "+
 		"`KEY`, as its refusal shows it; can be repeated")
+	Repeatable(cmd, AcceptKey)
 }
 
 type acceptedKeys struct {

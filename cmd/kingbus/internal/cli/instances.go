@@ -15,7 +15,8 @@ import (
 // InstanceFlag is the flag of all commands that selects one of several nodes on this machine.
 const InstanceFlag = "instance"
 
-// AddInstanceFlag adds --instance to the root command. Commands without settings refuse it.
+// AddInstanceFlag adds --instance to the root command. Commands without settings refuse it. Before each command, the
+// root also checks for repeated flags.
 func AddInstanceFlag(root *cobra.Command, p Process) {
 	root.PersistentFlags().String(InstanceFlag, "",
 		"name of the node, if this machine has several: `NAME` has its settings in /etc/kingbus/NAME.yaml")
@@ -24,6 +25,9 @@ func AddInstanceFlag(root *cobra.Command, p Process) {
 		return names, cobra.ShellCompDirectiveNoFileComp
 	})
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if err := checkRepeated(cmd, p.args); err != nil {
+			return err
+		}
 		if cmd.Flags().Changed(InstanceFlag) && InstanceOf(cmd) == "" { // it must not select another node
 			return UsageError("--%s needs a name: `kingbus instances` lists them", InstanceFlag)
 		}

@@ -25,6 +25,7 @@ type Process struct {
 	Patience *store.Patience
 
 	args       []string   // the command line, without the name of the binary
+	printed    *[]string  // args after each Pin
 	completing bool       // a shell asks for completions
 	doubts     *doubtList // for --strict
 }
@@ -32,6 +33,7 @@ type Process struct {
 // ForRun returns the process for one run of a command line. Create the commands from the result.
 func (p Process) ForRun(args []string) Process {
 	p.args, p.completing, p.doubts = args, slices.ContainsFunc(args, isCompletion), &doubtList{}
+	p.printed = &args
 	return p
 }
 

@@ -107,6 +107,7 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 	flags.Var((*cli.DurationValue)(&r.olderThan), "if-older-than",
 		"for timers: compare only a replica whose last full comparison is older, or else the suspect tables, and not "+
 			"while another timer compares")
+	cli.Repeatable(cmd, "if-older-than", "password-file") // kingbus-compare.service
 	out := cli.JSONFlag(cmd, p)
 	cli.StrictFlag(cmd, cli.HasWarnings)
 	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {

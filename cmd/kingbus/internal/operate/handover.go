@@ -43,6 +43,7 @@ root or with /root/.my.cnf. If the sessions do not end, it kills the server, unl
 		"",
 		"do nothing unless systemd is about to stop the running server of this `UNIT`",
 	)
+	cli.Repeatable(cmd, "unit") // kingbus-handover@.service
 	out := cli.JSONFlag(cmd, p)
 	cli.StrictFlag(cmd, "the server stays the source, writes were cut off, or work is left")
 	var done roster.Handover

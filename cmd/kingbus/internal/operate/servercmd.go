@@ -242,7 +242,7 @@ func sourceSwitchCommand(p cli.Process) *cobra.Command {
 		"switch even if some accounts cannot log in to the new source: missing or locked, or without their plugin")
 	to := cmd.Flags().String("to", "", "the same as `NAME`")
 	dry := cmd.Flags().Bool("dry-run", false, "only check whether the switchover is possible")
-	despite := despiteFlag(cmd, roster.Switch{})
+	despite := cli.DespiteFlag(cmd, p, new(roster.Switch).DespiteCodes()...)
 	cli.StrictFlag(cmd, cli.HasWarnings+", or "+cli.WorkLeft)
 	out := cli.JSONFlag(cmd, p)
 	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
@@ -250,7 +250,7 @@ func sourceSwitchCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := (&roster.Switch{Promoted: *promoted, Despite: *despite}).CheckDespite(); err != nil {
+		if err := (&roster.Switch{Promoted: *promoted, Despite: despite.Accepted()}).CheckDespite(); err != nil {
 			return cli.WithCode(cli.ExitUsage, err)
 		}
 		if len(args) == 0 && !cmd.Flags().Changed("to") {
@@ -266,7 +266,7 @@ func sourceSwitchCommand(p cli.Process) *cobra.Command {
 		}
 		body := api.SwitchSource{
 			To: name, Seconds: limit.Seconds(), DryRun: *dry, Promoted: *promoted, LockOut: *lockOut, Older: *older,
-			Despite: *despite,
+			Despite: despite.Accepted(),
 		}
 		sw, err := api.OpStartSwitchover.Call(ctx, c.Client, body)
 		if err != nil {
@@ -296,12 +296,6 @@ func switchoverCommand(p cli.Process) *cobra.Command {
 		return named(cmd, args)
 	}
 	return cmd
-}
-
-// despiteFlag adds --despite to the command for a kind of switch. The node refuses, and prints the command.
-func despiteFlag(cmd *cobra.Command, kind roster.Switch) *[]string {
-	return cmd.Flags().StringSlice("despite", nil, "go on although the result may be wrong for the reasons with these "+
-		"`CODES`: "+strings.Join(kind.DespiteCodes(), ", "))
 }
 
 // newSource returns the server that the argument or --to names, or "".
@@ -372,7 +366,7 @@ func sourceFailoverCommand(p cli.Process) *cobra.Command {
 		"that, the failover fails without promoting it")
 	dry := cmd.Flags().Bool("dry-run", false, "only show which server would become the source, and what may be lost")
 	force := cmd.Flags().Bool("force", false, "replace the source although it answers")
-	despite := despiteFlag(cmd, roster.Switch{Failover: true})
+	despite := cli.DespiteFlag(cmd, p, (&roster.Switch{Failover: true}).DespiteCodes()...)
 	cli.StrictFlag(cmd, cli.HasWarnings+", or "+cli.WorkLeft)
 	out := cli.JSONFlag(cmd, p)
 	return cli.Asking(p, cmd, serverNames, func(ctx context.Context, c *cli.Client, args []string) error {
@@ -380,11 +374,9 @@ func sourceFailoverCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := (&roster.Switch{Failover: true, Despite: *despite}).CheckDespite(); err != nil {
-			return cli.WithCode(cli.ExitUsage, err)
-		}
 		body := api.SwitchSource{
-			To: name, Failover: true, Force: *force, Despite: *despite, Seconds: limit.Seconds(), DryRun: *dry,
+			To: name, Failover: true, Force: *force, Seconds: limit.Seconds(), DryRun: *dry,
+			Despite: despite.Accepted(),
 		}
 		sw, err := api.OpStartSwitchover.Call(ctx, c.Client, body)
 		if err != nil {

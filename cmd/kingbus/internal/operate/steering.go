@@ -84,5 +84,6 @@ func prioritiesFlag(cmd *cobra.Command) map[string]mysqlctl.Priority {
 			all[name], err = mysqlctl.ParsePriority(value)
 			return err
 		})
+	cli.Repeatable(cmd, "priority")
 	return all
 }

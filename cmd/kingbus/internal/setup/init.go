@@ -205,8 +205,8 @@ func (in *initializer) common() (map[string]string, error) {
 			"applications, like 10.0.1.0/24, or all. MySQL sees each client as coming from a node, so its accounts " +
 			"keep no host out")
 	}
-	if input.Word(settings["primary-networks"]) == allNetworks {
-		settings["primary-networks"] = "0.0.0.0/0,::/0"
+	if networks, err := input.ParseNetworks(settings["primary-networks"]); err == nil && len(networks) > 0 {
+		settings["primary-networks"] = networks.String() // nodes of 0.10.0 do not know "all"
 	}
 	if settings["inject-empty"] == "false" {
 		delete(settings, "inject-empty")

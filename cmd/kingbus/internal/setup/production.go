@@ -17,9 +17,6 @@ import (
 	"kingbus/internal/storage/archive/store"
 )
 
-// allNetworks is the value of --primary-networks that admits everybody.
-const allNetworks = "all"
-
 // productionChoices are the flags that --production sets, or reports on. off is printed if a setting has no value.
 var productionChoices = []struct{ flag, value, off, meaning string }{
 	{"failover", "auto", "off", "whether kingbus replaces a lost source by itself"},
@@ -28,7 +25,7 @@ var productionChoices = []struct{ flag, value, off, meaning string }{
 	{"inject-empty", "true", "false", "whether kingbus settles harmless errant transactions"},
 	{"archive-retain-age", "14d", "0", "how long the archive keeps backups and the binlog"},
 	{"primary-listen", "0.0.0.0:6446", "none", "where applications connect"},
-	{"primary-networks", "", allNetworks, "who may connect there"},
+	{"primary-networks", "", "all", "who may connect there"},
 	{"archive-gid", "", "", "the group that owns the archive's directory"},
 }
 
@@ -56,9 +53,6 @@ func (in *initializer) asksForNetworks() bool {
 }
 
 func networksAnswer(answer string) (string, error) {
-	if input.Word(answer) == allNetworks {
-		return allNetworks, nil
-	}
 	list, err := input.ParseNetworks(answer)
 	if err == nil && len(list) == 0 {
 		err = errors.New("name at least one network, or answer all")

@@ -26,7 +26,8 @@ kb_install: >-
   {{ '' if kb_is_node else '--no-handover' }}
   --bind-address {{ kingbus_bind_address | quote }} --user {{ kingbus_dba_user }} --password-file -
 kb_node_flags: >-
-  --node-name {{ inventory_hostname }} --host {{ kb_host }} --primary-listen 0.0.0.0:{{ kingbus_port }}
+  --node-name {{ inventory_hostname }} --host {{ kb_host }}
+  {{ '' if kingbus_node_options | select('match', '--primary-listen') | list else '--primary-listen 0.0.0.0:' ~ kingbus_port }}
   {{ kingbus_node_options | map('quote') | join(' ') }}
 
 # systemd reads the login of a bucket from a file. Ansible's `environment` would put it on a command line.
