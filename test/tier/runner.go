@@ -99,14 +99,16 @@ func (r *runner) runShard(ctx context.Context, jobs []job) {
 	r.runAll(ctx, slices.DeleteFunc(jobs, func(j job) bool { return foreign[j.pkg] }))
 }
 
-// raceEnv is the environment of tests with the race detector. Programs that they build need no cgo. Some
-// tests compare hundreds of megabytes, and two of them would need 20 GB without GOMEMLIMIT. With the first
-// option of GORACE, the detector clears its own memory instead of unmapping it, which halves the CPU time of
+// raceEnv is the environment of jobs with the race detector. It cannot be given with -exec, because Go then caches no
+// result. Some tests compare hundreds of megabytes, and two of them would need 20 GB without GOMEMLIMIT. With the
+// first option of GORACE, the detector clears its own memory instead of unmapping it, which halves the CPU time of
 // tests with much data. The second option saves a second at the end of each process.
-const raceEnv = `env CGO_ENABLED=0 GOMEMLIMIT=1GiB "GORACE=clear_shadow_mmap_threshold=67108864 atexit_sleep_ms=0"`
+var raceEnv = []string{
+	"CGO_ENABLED=1", "GOGC=100", "GOMEMLIMIT=1GiB", "GORACE=clear_shadow_mmap_threshold=67108864 atexit_sleep_ms=0",
+}
 
 func (r *runner) command(ctx context.Context, j job) *exec.Cmd {
-	argv, cgo := j.command, "CGO_ENABLED=0"
+	argv, env := j.command, append([]string{"CGO_ENABLED=0"}, j.env...)
 	if argv == nil {
 		// `make lint` runs go vet.
 		argv = []string{
@@ -116,22 +118,21 @@ func (r *runner) command(ctx context.Context, j job) *exec.Cmd {
 			argv = append(argv, "-run", pattern(j.tests))
 		}
 		if j.race {
-			argv = append(argv, "-race", "-exec", raceEnv)
+			argv = append(argv, "-race")
 		}
 		argv = slices.Concat(argv, j.flags, strings.Fields(j.pkg))
 	}
 	if j.race {
-		cgo = "CGO_ENABLED=1"
+		env = append(env, raceEnv...)
 	}
-	env := j.env
 	if j.simulation {
 		// Servers have timeouts in real time, so they get the CPUs first. A simulation may then wait long for its
 		// turn, which bubble must not take for a test that hangs.
 		argv = append([]string{"nice", "-n", "10"}, argv...)
-		env = append([]string{wait.Variable + "=10m"}, env...)
+		env = append(env, wait.Variable+"=10m")
 	}
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Env = slices.Concat(os.Environ(), []string{cgo}, env)
+	cmd.Env = append(os.Environ(), env...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 10 * time.Second
 	return cmd

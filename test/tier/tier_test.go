@@ -138,6 +138,18 @@ func TestSimulationsYield(t *testing.T) {
 	}
 }
 
+// TestFirstPassIsCached: Go caches no result with -count or -exec, so `make test-all` would repeat `make test`.
+func TestFirstPassIsCached(t *testing.T) {
+	r, _ := newRunner()
+	j := firstPass("p")
+	j.race = true
+	cmd := r.command(t.Context(), j)
+	if regexp.MustCompile(`-count|-exec`).MatchString(cmd.String()) || !slices.Contains(cmd.Args, "-race") ||
+		!slices.Contains(cmd.Environ(), "CGO_ENABLED=1") {
+		t.Errorf("got %s", cmd)
+	}
+}
+
 // TestSkipped: in CI, a test or subtest that every pass skips fails the run.
 func TestSkipped(t *testing.T) {
 	for _, strict := range []bool{false, true} {

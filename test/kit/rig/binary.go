@@ -69,7 +69,7 @@ func prepare(root string) (err error) {
 func build(tree, file string, flags ...string) error {
 	cmd := exec.Command("go", "run", "-buildvcs=false", `-exec=sh -c 'cp "$0" "$KINGBUS_COPY"'`)
 	cmd.Dir = tree
-	cmd.Env = append(cmd.Environ(), "KINGBUS_COPY="+file)
+	cmd.Env = append(cmd.Environ(), "KINGBUS_COPY="+file, "CGO_ENABLED=0")
 	if *raceBuild {
 		cmd.Args, cmd.Env = append(cmd.Args, "-race"), append(cmd.Env, "CGO_ENABLED=1")
 	}
