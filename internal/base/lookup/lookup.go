@@ -9,7 +9,6 @@ package lookup
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"net"
 	"net/netip"
@@ -84,16 +83,14 @@ func (c *cache) addresses(ctx context.Context, host string) ([]netip.Addr, error
 	return c.refresh(ctx, host)
 }
 
-// refresh looks a name up. If that fails, it returns the kept addresses.
+// refresh looks a name up. If that fails, it returns the kept addresses. Even "not found" removes none, because
+// the only resolver that knows the name may be down, and the next one then denies it at once.
 func (c *cache) refresh(ctx context.Context, host string) ([]netip.Addr, error) {
 	began := time.Now()
 	found, err := c.ask(ctx, host)
 	took := time.Since(began)
-	dns, _ := errors.AsType[*net.DNSError](err)
-	// A late "not found" can mean that only the resolver which knows the name is down.
-	removed := dns != nil && dns.IsNotFound && took < time.Second
 	c.change(host, func(e *entry) {
-		if err == nil || removed {
+		if err == nil {
 			e.addresses = found
 		}
 		found, e.fresh = e.addresses, time.Now().Add(freshFor)

@@ -117,17 +117,18 @@ func TestKept(t *testing.T) {
 			{reply{5 * time.Second, "127.0.0.2"}, 20 * time.Second, 1, "127.0.0.2:1"},
 			{reply{0, "127.0.0.2"}, time.Minute, 1, "127.0.0.2:1"},
 			{reply{0, "127.0.0.3"}, freshFor, 1, "127.0.0.3:1"},
-			{reply{}, freshFor, 1, notFound},
-			{reply{0, "127.0.0.4"}, 0, 1, "127.0.0.4:1"},
+			{reply{}, freshFor, 1, "127.0.0.3:1"}, // only the second resolver runs, and denies the name
+			{reply{}, time.Hour, 1, "127.0.0.3:1"},
+			{reply{0, "127.0.0.4"}, freshFor, 1, "127.0.0.4:1"},
 		} {
 			r.set(step.reply, never)
 			time.Sleep(step.pause)
 			expect(t, c, step.wait, step.want)
 		}
 		stop()
-		r.set(never, never)
+		r.set(reply{}, never)
 		time.Sleep(keptFor)
-		expect(t, c, time.Second, timedOut)
+		expect(t, c, time.Second, notFound) // the cluster no longer uses the name
 	})
 }
 
