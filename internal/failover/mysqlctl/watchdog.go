@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kingbus/internal/health/verdict"
+	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 )
@@ -24,6 +25,11 @@ import (
 // the statement with error 1053, and keep the idle session for at least 2 s. A proxy that dies also
 // closes both, so only a direct connection can show a crash. KILL closes one session without an error,
 // and so can a shutdown between two statements. MariaDB closes both at a shutdown, as in a crash.
+//
+// A machine that returns from a power loss resets each connection at its next packet, so one session can seem to
+// outlive the other. After a reset, the Watchdog therefore probes the other session. A server in its shutdown still
+// has that socket, and a new kernel resets it. Two resets are no crash, in which the kernel closes the idle session
+// in order: the server may have ended in any way.
 type Watchdog struct {
 	// Direct reports that the server sees the address and port of this side's sockets.
 	Direct bool
@@ -33,13 +39,17 @@ type Watchdog struct {
 	started        string
 	ended          chan sessionEnd // nil until Wait
 	first          sessionEnd
+	due            time.Time // if the other session lasts until then, the server is shutting down
 }
 
 // sessionEnd is why and when a session has ended.
 type sessionEnd struct {
-	err error
-	at  time.Time
+	err  error
+	at   time.Time
+	idle bool // it is the idle session
 }
+
+func (e sessionEnd) reset() bool { return errors.Is(e.err, syscall.ECONNRESET) }
 
 const (
 	// watchdogSleep must end within answerTime. DO SLEEP and SELECT SLEEP would report success at a
@@ -50,6 +60,8 @@ const (
 	atOnce = time.Second
 	// usuallyAtOnce is how long Wait waits for the second connection before it reports that only one has closed.
 	usuallyAtOnce = 50 * time.Millisecond
+	// probeTime is enough for two probes of the idle session. A shutdown must be reported before a failover begins.
+	probeTime = 2 * time.Second
 )
 
 // errFull is returned if a session has got the connection that MySQL reserves for administrators.
@@ -150,10 +162,11 @@ func sameSocket(shown, local string) bool {
 // again. It then judges by the other session.
 func (w *Watchdog) Wait(ctx context.Context) verdict.Ending {
 	if w.ended != nil {
-		return w.second(ctx, max(usuallyAtOnce, atOnce-time.Since(w.first.at)), verdict.EndShutdown)
+		return w.second(ctx, max(usuallyAtOnce, time.Until(w.due)), verdict.EndShutdown)
 	}
 	w.listen(ctx)
 	w.first = <-w.ended
+	w.due = w.first.at.Add(w.probe())
 	maria := w.sleeper.MariaDB()
 	switch {
 	case ctx.Err() != nil:
@@ -176,15 +189,32 @@ func (w *Watchdog) listen(ctx context.Context) {
 		for err == nil || wire.IsCode(err, wire.ErQueryInterrupted) {
 			_, err = w.sleeper.Query(ctx, watchdogSleep)
 		}
-		w.ended <- sessionEnd{err, time.Now()}
+		w.ended <- sessionEnd{err, time.Now(), false}
 	})
 	w.group.Go(func() {
 		conn := w.idler.Conn()
 		conn.SetTimeouts(0, answerTime)
 		_ = conn.SetDeadline(time.Time{})
 		_, err := conn.NetConn().Read(make([]byte, 1)) // only an error can arrive
-		w.ended <- sessionEnd{err, time.Now()}
+		w.ended <- sessionEnd{err, time.Now(), true}
 	})
+}
+
+// probe makes the kernel test the other session if the first one was reset. It returns how long to wait for its end.
+func (w *Watchdog) probe() time.Duration {
+	switch {
+	case !w.first.reset():
+		return atOnce
+	case !w.first.idle:
+		dialer.WatchPeer(w.idler.Conn().NetConn())
+		return probeTime
+	}
+	// While a statement is not acknowledged, the kernel sends no probe, and repeats the statement ever more rarely.
+	// The long wait delays no shutdown, which never resets the idle session.
+	sleeper := w.sleeper.Conn().NetConn()
+	dialer.WatchPeer(sleeper)
+	_ = sleeper.SetReadDeadline(time.Time{}) // it fails only if that session has ended, too
+	return answerTime
 }
 
 // second waits for the other session after one has closed. It returns open if that session outlives limit.
@@ -192,7 +222,7 @@ func (w *Watchdog) second(ctx context.Context, limit time.Duration, open verdict
 	select {
 	case end := <-w.ended:
 		switch {
-		case ctx.Err() != nil:
+		case ctx.Err() != nil, w.first.reset() && end.reset():
 			return verdict.EndUnknown
 		case closed(end.err) && end.at.Sub(w.first.at) <= atOnce:
 			return verdict.EndCrash

@@ -201,7 +201,7 @@ func (d *Dialer) adopt(in *login) bool {
 		}
 		return false
 	}
-	watchPeer(*socket)
+	WatchPeer(*socket)
 	if d.hangs == nil {
 		d.hangs, d.pending = map[string]*hang{}, map[*login]struct{}{}
 	}
@@ -276,9 +276,9 @@ func (in *login) discard() {
 	}
 }
 
-// watchPeer makes a connection fail within seconds if the other machine has restarted, or is
+// WatchPeer makes a connection fail within seconds if the other machine has restarted, or is
 // unreachable. The kernel of a server that hangs answers these probes.
-func watchPeer(c net.Conn) {
+func WatchPeer(c net.Conn) {
 	if wrapped, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = wrapped.NetConn()
 	}
