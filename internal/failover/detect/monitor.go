@@ -16,7 +16,6 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
-	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/variable"
 )
 
@@ -30,7 +29,6 @@ type Monitor struct {
 	commits  mysqlctl.Pool
 	surveys  *surveys
 	attempts meta.Section[*AttemptReport]
-	record   pauseRecord
 	pause    *countdown
 	ports    meta.Section[*portReport]
 	port     atomic.Pointer[portReport] // nil without primary-listen
@@ -56,9 +54,6 @@ type MonitorConfig struct {
 	Fleet   *fleet.Fleet
 	Reports *meta.Reports
 	Log     *slog.Logger
-	// FS and Dir are the data directory of the node.
-	FS  vfs.FS
-	Dir string
 	// Attempt is what the Runner of the node reports.
 	Attempt *Attempt
 	// ReportNow sends this node's report to the others without delay.
@@ -80,10 +75,10 @@ type watchReport struct {
 	Crash    bool `json:"crash,omitempty"`
 	Shutdown bool `json:"shutdown,omitempty"`
 	// Watched means that the node has had a watchdog since a moment at which kingbus had all confirmed commits.
-	// It stays when that watchdog ends with the link.
+	// It stays when that watchdog ends with the link. The leader also sets it in resumeCrashed.
 	Watched bool `json:"watched,omitempty"`
-	// Paused means that the node was stopped cleanly, and does not know yet what has happened meanwhile. It holds
-	// for any source: see unwatched.go.
+	// Paused means that the node does not know yet what has happened before its start. It holds for any source:
+	// see unwatched.go.
 	Paused bool `json:"paused,omitempty"`
 	// Epoch is that of the stream when the sessions ended. Crash and Watched count only until the next epoch.
 	Epoch uint64 `json:"epoch,omitempty"`
@@ -118,11 +113,10 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 	}
 	m := &Monitor{
 		cfg:    cfg,
-		record: pauseRecord{fs: cfg.FS, dir: cfg.Dir},
+		own:    watchReport{Paused: true},
 		fleet:  cfg.Fleet,
 		others: meta.NewSection[*watchReport](cfg.Reports, "watch"),
 	}
-	m.own.Paused = m.record.exists()
 	m.shortDoubt.Store(new(string))
 	m.surveys, m.pause = newSurveys(cfg.Reports), &countdown{fleet: cfg.Fleet, log: cfg.Log}
 	m.attempts = meta.NewSection[*AttemptReport](cfg.Reports, "attempt")
@@ -139,9 +133,10 @@ func NewMonitor(cfg MonitorConfig) *Monitor {
 // Run collects facts until ctx ends. It begins with the first managed server, so that other clusters
 // have no timers for this.
 func (m *Monitor) Run(ctx context.Context) error {
-	var pause sync.WaitGroup
-	defer pause.Wait()
-	pause.Go(func() { m.pause.countPause(ctx) })
+	var always sync.WaitGroup
+	defer always.Wait()
+	always.Go(func() { m.pause.countPause(ctx) })
+	always.Go(func() { m.resumeUnmanaged(ctx) })
 	if !m.fleet.AwaitManaged(ctx) {
 		return nil
 	}
@@ -154,7 +149,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	group.Go(func() { m.resumeWatch(ctx) })
 	for _, work := range []func(context.Context){
 		m.keepGuarantee, m.noteDrained, m.findEmergencies, m.settleCauses, m.survey, m.watchCommits, m.replaceStalled,
-		m.noteHeard, m.replaceShort,
+		m.noteHeard, m.replaceShort, m.resumeCrashed,
 	} {
 		group.Go(func() { fleet.WhileLeading(ctx, m.fleet.Stream, work) })
 	}
@@ -224,6 +219,11 @@ func (m *Monitor) seen(uuid string) (all watchReport) {
 	return all
 }
 
+// linked reports whether the leader has a link on which something arrives.
+func linked(link fleet.Link, seen watchReport) bool {
+	return link.Followed && !link.Silent() && (!seen.Silent || !link.Heard.IsZero())
+}
+
 // Verdict returns the verdict from what this node knows now.
 func (m *Monitor) Verdict() verdict.Verdict { return verdict.Of(m.Facts()) }
 
@@ -254,7 +254,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	f := verdict.Facts{
 		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,
 		AcceptCrash: values.FailoverAfterCrash, OlderFormat: st.Node.Format < formats.AfterCrash,
-		AcceptLoss: values.FailoverAcceptLoss, Linked: link.Followed, Stopped: link.Stopped,
+		AcceptLoss: values.FailoverAcceptLoss, Linked: linked(link, seen), Stopped: link.Stopped,
 		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: st.Executed.IsMaria(),
 		Guarantee: link.Guarantee, Witnessed: seen.Direct, Delay: values.FailoverDelay, Pause: m.pause.pauseLeft(now),
 		Replaced: now.LimitReached(values.FailoverLimit, time.Now()), Limit: values.FailoverLimit,
@@ -268,9 +268,6 @@ func (m *Monitor) Facts() verdict.Facts {
 	}
 	f.Promoting = f.Switching && last.Step != roster.StepUndo
 	f.Unanswered = m.unanswered(now.Last())
-	if link.Silent() || seen.Silent && link.Heard.IsZero() {
-		f.Linked = false
-	}
 	if !managed {
 		return f
 	}
@@ -284,7 +281,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	f.SkipsBinlogSync, f.Short = now.Relaxed(source.UUID).Own, seen.Short && !f.Linked
 	f.Emergency = now.Source.Emergency
 	f.Unguarded = now.Unguarded(source)
-	f.Unwatched = seen.Paused && !seen.Watched && m.needsWatchdog(source)
+	f.Unwatched = seen.unwatched() && m.needsWatchdog(source)
 	if seen.Answers {
 		f.AnswersAt = source.Address()
 	}

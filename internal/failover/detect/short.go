@@ -126,7 +126,7 @@ func (m *Monitor) lostPower(ctx context.Context, source mysqlctl.Server) error {
 	case f.Ending == verdict.EndShutdown, f.Ending == verdict.EndRead:
 		return errors.New("the source was stopped normally")
 	case f.Unwatched:
-		return errors.New("no node has watched the source while kingbus was stopped")
+		return errors.New("no node has watched the source while kingbus was down")
 	case !crash.Own() || heard.After == crash.ID:
 		return errors.New("it has not seen that the source has crashed while it skipped the sync")
 	case !st.ReadOnly:

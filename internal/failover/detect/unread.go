@@ -41,7 +41,7 @@ type review struct {
 // causes has all causes, in the order in which an operator hears of them.
 var causes = []cause{
 	{code: roster.DoubtShutdown, doubt: shutdownDoubt, settles: runsAgain, end: endShutdown, retry: time.Second},
-	// Its record is a file, so each node settles its own: see resumeWatch.
+	// Only the reports of the nodes have it: see unwatched.go.
 	{code: roster.DoubtUnwatched, doubt: unwatchedDoubt},
 	{code: roster.DoubtEmergency, doubt: emergencyDoubt, settles: waitsAgain, end: endEmergency, retry: time.Second},
 	{code: roster.DoubtBypass, doubt: bypassDoubt, settles: strictAgain, end: endBypass, retry: watchdogRetry},

@@ -2,11 +2,8 @@ package detect
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
-	"sync"
+	"strings"
 	"time"
 
 	"kingbus/internal/base/notify"
@@ -14,68 +11,30 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
-	"kingbus/internal/raftlog/vfs"
+	"kingbus/internal/mysql/instance"
 )
 
-// If all machines are shut down in order, the nodes may stop before the source. The source then confirms the
-// commits that wait, and no watchdog sees that. So a node that stops cleanly records that its watch has ended.
-// The record is a file, because the last nodes have no majority for a setting.
-//
-// After its start, the node reports the record as watchReport.Paused. No automatic failover begins then, unless
-// some node reports watchReport.Watched, as the others do in a rolling restart. A power loss leaves no record.
+// A node that starts has not watched the source, however it has ended. Meanwhile, the source may have confirmed
+// commits in a shutdown, and it may still confirm them in an emergency. So each node begins with watchReport.Paused.
+// No automatic failover begins then, unless some node reports watchReport.Watched, as the others do in a rolling
+// restart, or after the loss of one machine.
 
-// pausedFile is the name of the record in the data directory. The file is empty, so it needs no free block.
-const pausedFile = "watch-ended"
-
-// pauseRecord is the record that the watch of this node has ended.
-type pauseRecord struct {
-	fs  vfs.FS
-	dir string
-
-	mu    sync.Mutex
-	final bool // the node is stopping, so the record must stay
-}
-
-// exists also returns true if the directory cannot be read.
-func (p *pauseRecord) exists() bool {
-	f, err := p.fs.Open(filepath.Join(p.dir, pausedFile))
-	if err == nil {
-		_ = f.Close()
+// resumeUnmanaged ends the pause if the cluster has no managed server, so that the first one begins without a doubt.
+func (m *Monitor) resumeUnmanaged(ctx context.Context) {
+	for m.fleet.Stream.CatchUp(ctx) != nil { // the settings of a node that starts may be old
+		if !notify.Pause(ctx, time.Second) {
+			return
+		}
 	}
-	return !errors.Is(err, fs.ErrNotExist)
-}
-
-func (p *pauseRecord) write() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.final = true
-	return vfs.WriteFile(p.fs, filepath.Join(p.dir, pausedFile), nil)
-}
-
-func (p *pauseRecord) remove() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.final {
-		return nil
+	if servers, err := m.fleet.Now().Servers(); err == nil && len(servers) == 0 {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.own.Paused = false
 	}
-	if err := p.fs.Remove(filepath.Join(p.dir, pausedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return p.fs.SyncDir(p.dir)
 }
 
-// EndWatch records that this node no longer watches the source. A node calls it when it stops, before the
-// context of Run ends. A MySQL server that has crashed needs no watch. At MariaDB, that may have been a shutdown.
-func (m *Monitor) EndWatch() error {
-	_, wanted := m.watched()
-	if f := m.Facts(); !wanted || f.Ending == verdict.EndCrash && !f.MariaDB && !f.Unwatched {
-		return nil
-	}
-	return m.record.write()
-}
-
-// resumeWatch sets watchReport.Watched for each new watchdog, and removes the record of the last stop. Both need
-// evidence that the source has confirmed nothing unseen: another node has watched, or kingbus has caught up.
+// resumeWatch sets watchReport.Watched for each new watchdog, and ends the pause. Both need evidence that the source
+// has confirmed nothing unseen: another node has watched, or kingbus has caught up.
 func (m *Monitor) resumeWatch(ctx context.Context) {
 	var next time.Time
 	var tried uint64
@@ -86,8 +45,8 @@ func (m *Monitor) resumeWatch(ctx context.Context) {
 		if !own.Paused && (own.Watched || !own.Open) {
 			continue
 		}
-		source, wanted := m.watched()
-		if !wanted {
+		source, managed := m.fleet.LastSource()
+		if !managed {
 			continue
 		}
 		followed := m.fleet.Host.Link().Followed
@@ -107,6 +66,50 @@ func (m *Monitor) resumeWatch(ctx context.Context) {
 		}
 	}
 }
+
+// resumeCrashed runs on the leader. It ends the doubt about a source that has returned, and that kingbus cannot
+// follow, for example because its binlog is short. The result counts until the next link.
+//
+// A MariaDB forgets the mark of an emergency when it restarts, so only a link ends that doubt.
+func (m *Monitor) resumeCrashed(ctx context.Context) {
+	for wait := time.Second; notify.Pause(ctx, notify.Next(wait)); {
+		source, wanted := m.watched()
+		if !wanted || source.Maria() || m.fleet.Host.Link().Refusal == "" || !m.seen(source.UUID).unwatched() {
+			wait = time.Second
+			continue
+		}
+		epoch := m.fleet.Stream.Status().Epoch
+		if crashed, err := m.hasOnlyCrashed(ctx, source); err != nil || !crashed {
+			m.cfg.Log.Debug("the source does not show that it has only crashed", "server", source.Name, "error", err)
+			wait = min(2*wait, fleet.SlowTime)
+			continue
+		}
+		m.update(source.UUID, func(r *watchReport) { r.Paused, r.Watched, r.Epoch = false, true, epoch })
+	}
+}
+
+// hasOnlyCrashed reports whether a source shows that it has confirmed nothing since the last link: it is read-only,
+// has no mark of an emergency, and its binlog has a crash, but no normal stop.
+func (m *Monitor) hasOnlyCrashed(ctx context.Context, source mysqlctl.Server) (crashed bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, fleet.SlowTime)
+	defer cancel()
+	read := m.fleet.Stream.Status()
+	if !strings.EqualFold(mysqlctl.UUIDOf(read.Source), source.UUID) || read.SourceEnd.File == "" {
+		return false, nil
+	}
+	err = m.fleet.Dial.On(ctx, source, func(c mysqlctl.Conn) error { // one connection sees one process
+		st, err := instance.Need(ctx, c, instance.Role|instance.Settings)
+		if err != nil || !strings.EqualFold(st.UUID, source.UUID) || !st.ReadOnly || mysqlctl.ShowsEmergency(st) {
+			return err
+		}
+		crashed, err = c.OnlyCrashedSince(ctx, read.SourceEnd.File)
+		return err
+	})
+	return crashed, err
+}
+
+// unwatched reports whether the combined reports leave the doubt.
+func (r watchReport) unwatched() bool { return r.Paused && !r.Watched }
 
 // othersWatch reports whether another node has watched a source up to now.
 func (m *Monitor) othersWatch(uuid string) bool {
@@ -133,18 +136,12 @@ func (m *Monitor) hasAllOf(ctx context.Context, source mysqlctl.Server) error {
 
 // resume ends the pause of the watch. opened is Monitor.opened from before the evidence.
 func (m *Monitor) resume(source mysqlctl.Server, opened uint64) {
-	if own := m.report(); own != nil && own.Paused {
-		if err := m.record.remove(); err != nil {
-			m.cfg.Log.Warn("cannot remove the record of the last stop; after a power loss, kingbus waits for "+
-				"the source", "error", err)
-		}
-	}
 	m.update(source.UUID, func(r *watchReport) { r.Paused, r.Watched = false, r.Open && m.opened == opened })
 }
 
 func unwatchedDoubt(f verdict.Facts, _ roster.Guarantee) string {
 	if f.Unwatched {
-		return "no node has watched it while kingbus was stopped"
+		return "no node has watched it while kingbus was down"
 	}
 	return ""
 }

@@ -45,11 +45,12 @@ func (m *Monitor) watch(ctx context.Context) {
 		if source.Name == "" {
 			continue
 		}
-		followed := m.fleet.Host.Link().Followed
-		if followed && time.Since(ended) > crashAge {
+		link := m.fleet.Host.Link()
+		// A silent link outdates nothing. After a power loss, it can last until the machine's node has started again.
+		if linked(link, m.seen(source.UUID)) && time.Since(ended) > crashAge {
 			m.update(source.UUID, func(r *watchReport) { r.Crash, r.Watched = false, false })
 		}
-		due := followed || reopen
+		due := link.Followed || reopen
 		if m.awaitsRestart() {
 			due, wait = true, time.Second
 		}

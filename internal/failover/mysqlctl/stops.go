@@ -14,14 +14,21 @@ import (
 // The result is EndCrash if any of them has crashed, EndStop after only normal stops, and EndOpen if the files show no
 // end of a process. It is EndUnknown if a file is gone or hidden. EndSince can wait for a commit.
 func (c Conn) EndSince(ctx context.Context, file string) (FileEnd, error) {
-	end, err := c.endSince(ctx, file)
+	end, err := c.endSince(ctx, file, EndCrash)
 	if wire.Alive(err) && !wire.IsCode(err, wire.ErQueryInterrupted) { // another attempt would end alike
 		return EndUnknown, nil
 	}
 	return end, err
 }
 
-func (c Conn) endSince(ctx context.Context, file string) (FileEnd, error) {
+// OnlyCrashedSince reports whether a server has crashed since it wrote a binlog file, and was never stopped normally.
+func (c Conn) OnlyCrashedSince(ctx context.Context, file string) (bool, error) {
+	end, err := c.endSince(ctx, file, EndStop)
+	return end == EndCrash, err
+}
+
+// endSince returns decisive if any process has ended in that way.
+func (c Conn) endSince(ctx context.Context, file string, decisive FileEnd) (FileEnd, error) {
 	files, err := instance.Rows(ctx, c, "SHOW BINARY LOGS")
 	first := slices.IndexFunc(files, func(f map[string]string) bool { return file == "" || f["Log_name"] == file })
 	if err != nil || first < 0 {
@@ -33,9 +40,12 @@ func (c Conn) endSince(ctx context.Context, file string) (FileEnd, error) {
 		case err != nil:
 			return EndUnknown, err
 		case last == "":
-			return EndCrash, nil
+			end = EndCrash
 		case last == "Stop":
 			end = EndStop
+		}
+		if end == decisive {
+			break
 		}
 	}
 	return end, nil

@@ -137,7 +137,7 @@ func (n *node) start(members []cluster.Member) {
 	reach := detect.NewReach(detect.ReachConfig{
 		Name: n.name, Log: n.log, Stream: n.stream, Reports: reports, Host: n,
 		Monitor: detect.NewMonitor(detect.MonitorConfig{
-			Name: n.name, Fleet: n.fleet, Reports: reports, Log: n.log, FS: disk, Dir: "data",
+			Name: n.name, Fleet: n.fleet, Reports: reports, Log: n.log,
 			Attempt: &detect.Attempt{}, ReportNow: n.stream.ReportToAll,
 		}),
 	})

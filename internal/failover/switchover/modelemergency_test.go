@@ -49,6 +49,7 @@ type outage struct {
 func (w *world) emergencyScenes() (scenes []func(context.Context, *machine)) {
 	for _, scene := range []func(*outage, context.Context){
 		(*outage).refusals, (*outage).withSurvivor, (*outage).withoutSurvivor, (*outage).sourceReturns,
+		(*outage).nodesReturnFirst,
 	} {
 		scenes = append(scenes, func(ctx context.Context, source *machine) {
 			o := &outage{w: w, node: w.follower(), source: source}
@@ -187,6 +188,28 @@ func (o *outage) withoutSurvivor(ctx context.Context) {
 		o.w.boot(ctx)
 	})
 	o.blocked("at a new leader")
+	o.end()
+}
+
+// nodesReturnFirst: the other nodes have lost power together with the replicas, which thus have no mark. They start
+// before their link to the source and the survivor is back. world.replaces finds a split brain.
+func (o *outage) nodesReturnFirst(ctx context.Context) {
+	w := o.w
+	o.begin(ctx)
+	w.locked(func() {
+		for _, m := range o.others {
+			m.marked = false
+		}
+		for _, n := range w.members {
+			if n != o.node {
+				n.cut, o.source.cut[n] = false, true
+				n.boot(ctx)
+			}
+		}
+	})
+	w.expectUnwatched(o.source)
+	w.locked(func() { o.cut(false) })
+	o.Review(ctx)
 	o.end()
 }
 

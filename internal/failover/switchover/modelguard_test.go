@@ -106,14 +106,16 @@ func (w *world) cutOff(source *machine, others int) {
 }
 
 // restartOfAll: an operator has enabled semi-sync after the link began. The source crashes while all
-// nodes restart. The new source must have semi-sync.
+// nodes restart, so the operator must replace it. The new source must have semi-sync.
 func (w *world) restartOfAll(ctx context.Context, source *machine) {
 	w.locked(func() {
 		w.semiSync = false
 		w.boot(ctx)
 		source.crash()
 	})
-	w.replaced(source, "after a restart of all nodes")
+	w.expectUnwatched(source)
+	sw := w.finish(ctx, roster.Switch{Failover: true, Seconds: 60})
+	w.expect(sw.Step == roster.StepDone, "the failover after a restart of all nodes has ended as %+v", sw)
 }
 
 // cutWithTimeout: a source with a timeout stays while it is cut off. After a crash, it is replaced

@@ -22,7 +22,6 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
-	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/stream"
@@ -35,7 +34,6 @@ type member struct {
 	name   string
 	ahead  time.Duration // error of its clock
 	runner *Runner
-	disk   vfs.FS
 	port   drainedPort
 	window atomic.Bool // kingbus_primary_accept_window
 
@@ -295,6 +293,9 @@ func (m *member) link() fleet.Link {
 	l.Diverged = source.short()
 	l.Short = l.Diverged && m.w.leader == m && !l.Stopped && !source.cut[m]
 	l.Cut = 1 // see beforeEnd
+	if l.Short {
+		l.Refusal = "behind"
+	}
 	if m.linked != nil {
 		l.Since, l.Followed, l.Guarantee = m.since, true, m.linked.guarantee()
 	}

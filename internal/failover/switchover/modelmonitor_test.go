@@ -12,7 +12,6 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
-	"kingbus/test/kit/memfs"
 )
 
 // monitorEvery is longer than in a node, which saves a quarter of the model's CPU time.
@@ -29,8 +28,6 @@ func (w *world) boot(ctx context.Context) {
 func (m *member) boot(ctx context.Context) {
 	if m.halt != nil {
 		m.halt()
-	} else {
-		m.disk = memfs.New(m.w.seed)
 	}
 	m.linked, m.unlinked, m.drained = nil, time.Now(), time.Time{}
 	m.closed, m.heard, m.said, m.reports = false, false, detect.ReachReport{}, &meta.Reports{}
@@ -39,7 +36,7 @@ func (m *member) boot(ctx context.Context) {
 	monitor := detect.NewMonitor(detect.MonitorConfig{
 		Fleet: servers, Attempt: m.runner.cfg.Attempt,
 		Reports: m.reports, Log: m.runner.cfg.Log, ReportNow: m.report,
-		FS: m.disk, Dir: "/", Watchdog: m.watchdog, Every: monitorEvery,
+		Watchdog: m.watchdog, Every: monitorEvery,
 	})
 	life, halt := context.WithCancel(ctx)
 	m.monitor, m.halt = monitor, halt

@@ -67,6 +67,17 @@ func TestModelShortBinlog(t *testing.T) {
 		scenes := []func(context.Context, *machine){
 			w.shortAfterCrash, w.shortAndOpened, w.shortAfterShutdown, w.shortInPause, w.shortWithoutReceiver,
 		}
+		for _, trace := range []func(*machine){
+			func(m *machine) { m.marked = true },
+			func(m *machine) { m.readOnly = false },
+			func(m *machine) { // a normal stop after the crash
+				m.crash()
+				m.stops = append(m.stops, len(m.files))
+				m.start()
+			},
+		} {
+			scenes = append(scenes, func(ctx context.Context, source *machine) { w.shortUnwatched(ctx, source, trace) })
+		}
 		for _, c := range []shortCase{
 			{busy: 2 * time.Second},
 			{busy: 50 * time.Second, dark: time.Hour},
@@ -195,6 +206,23 @@ func (w *world) shortAfterShutdown(ctx context.Context, source *machine) {
 		source.reboot(set, true)
 	})
 	w.staysShort(ctx, source, "stopped normally")
+}
+
+// shortUnwatched: all nodes have lost power, too, and the source has a trace of more than a crash.
+func (w *world) shortUnwatched(ctx context.Context, source *machine, trace func(*machine)) {
+	set := w.snapshot(source, 2*time.Second)
+	w.locked(func() {
+		w.boot(ctx)
+		source.reboot(set, true)
+		trace(source)
+	})
+	w.expectShort(source, "no node has watched")
+	w.locked(func() {
+		source.restored, source.readOnly, source.marked = false, true, false
+		source.crash()
+	})
+	w.finish(ctx, roster.Switch{Failover: true, Seconds: 60})
+	w.locked(source.start)
 }
 
 func (w *world) shortInPause(ctx context.Context, source *machine) {

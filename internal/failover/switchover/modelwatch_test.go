@@ -2,12 +2,13 @@ package switchover
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/health/verdict"
-	"kingbus/test/kit/memfs"
 )
 
 // watchScenes are those of guards in which nodes are stopped, or sessions of their watchdogs are killed.
@@ -18,7 +19,7 @@ func (w *world) watchScenes() []func(context.Context, *machine) {
 	if w.maria {
 		return append(scenes, w.stopLikeCrash)
 	}
-	return append(scenes, w.rebootAfterCrash, w.killedSession, w.quietRestart, w.loginInShutdown)
+	return append(scenes, w.killedSession, w.quietRestart, w.loginInShutdown)
 }
 
 // others returns the members that do not lead.
@@ -29,17 +30,22 @@ func (w *world) others() (list []*member) {
 	return list
 }
 
-// stopCleanly stops the Monitors of members as SIGTERM does. member.boot starts them again.
-func (w *world) stopCleanly(members ...*member) {
-	for _, n := range members {
-		err := n.monitor.EndWatch()
-		w.locked(func() {
-			if err != nil {
-				w.failed("%w", err)
-			}
+// stopNodes ends the Monitors of members, in any way. member.boot starts them again.
+func (w *world) stopNodes(members ...*member) {
+	w.locked(func() {
+		for _, n := range members {
 			n.halt()
-		})
-	}
+		}
+	})
+}
+
+// expectUnwatched checks that the source keeps its role, and that the leader leaves the failover to an operator.
+func (w *world) expectUnwatched(source *machine) {
+	time.Sleep(2 * decideTime)
+	w.expectSource(source, "although no node has watched it")
+	said := fmt.Sprint(w.leading().monitor.Objection())
+	w.expect(strings.Contains(said, "no node has watched") && strings.Contains(said, "failover --despite loss`"),
+		"the objection is %s", said)
 }
 
 // stopUnread ends the source with a confirmed commit that kingbus lacks. No automatic failover may lose it.
@@ -63,27 +69,15 @@ func (w *world) crashUnread(source *machine) {
 	time.Sleep(decideTime)
 }
 
-// orderlyReboot: the nodes stop before the source, and start before it. The next leader was killed, so only the
-// others have a record.
+// orderlyReboot: the nodes stop before the source, and start before it.
 func (w *world) orderlyReboot(ctx context.Context, source *machine) {
-	w.stopCleanly(w.others()...)
+	w.stopNodes(w.members...)
 	w.locked(func() {
 		w.boot(ctx)
 		source.stopUnread(verdict.EndUnknown)
 	})
-	time.Sleep(decideTime)
-	w.locked(func() { w.boot(ctx) }) // the records survive a power loss
+	w.expectUnwatched(source)
 	w.crashUnread(source)
-	// The leader has seen only this crash. It is stopped, and new machines replace the others.
-	w.stopCleanly(w.leader)
-	others := w.others()
-	w.locked(func() {
-		for _, n := range others {
-			n.disk = memfs.New(w.seed)
-		}
-		w.boot(ctx)
-	})
-	time.Sleep(decideTime)
 }
 
 // blindSurvivor: one node runs during the reboot of the others, but has long lost its watchdog.
@@ -91,7 +85,7 @@ func (w *world) blindSurvivor(ctx context.Context, source *machine) {
 	others := w.others()
 	w.locked(func() { source.cut[others[0]] = true })
 	time.Sleep(answerTime + crashAge + decideTime)
-	w.stopCleanly(w.leader, others[1])
+	w.stopNodes(w.leader, others[1])
 	w.locked(func() {
 		w.leader.boot(ctx)
 		others[1].boot(ctx)
@@ -104,7 +98,7 @@ func (w *world) blindSurvivor(ctx context.Context, source *machine) {
 // watchdog does not count for the next link, and its new one does not count before that link has caught up.
 func (w *world) lateSurvivor(ctx context.Context, source *machine) {
 	others := w.others()
-	w.stopCleanly(w.leader, others[1])
+	w.stopNodes(w.leader, others[1])
 	w.locked(func() {
 		w.leader.boot(ctx)
 		others[1].boot(ctx)
@@ -122,7 +116,7 @@ func (w *world) lateSurvivor(ctx context.Context, source *machine) {
 func (w *world) stopLikeCrash(ctx context.Context, source *machine) {
 	w.locked(func() { source.stopUnread(verdict.EndCrash) })
 	time.Sleep(closedAfter / 2)
-	w.stopCleanly(w.members...)
+	w.stopNodes(w.members...)
 	w.locked(func() { w.boot(ctx) })
 	time.Sleep(decideTime)
 }
@@ -133,7 +127,7 @@ func (w *world) rollingRestart(ctx context.Context, source *machine) {
 		if i > 0 {
 			time.Sleep(decideTime)
 		}
-		w.stopCleanly(n)
+		w.stopNodes(n)
 		w.locked(func() { n.boot(ctx) })
 	}
 	w.locked(func() {
@@ -143,32 +137,28 @@ func (w *world) rollingRestart(ctx context.Context, source *machine) {
 	w.replaced(source, "in a rolling restart")
 }
 
-// laterPowerLoss: the records of an earlier stop do not prevent the failover after a power loss. That includes
-// the record of a node that does not reach the source.
+// laterPowerLoss: an earlier restart of all nodes does not prevent the failover after the loss of one machine, even
+// if one node does not reach the source.
 func (w *world) laterPowerLoss(ctx context.Context, source *machine) {
-	w.stopCleanly(w.members...)
 	blind := w.others()[0]
 	w.locked(func() {
 		source.cut[blind] = true
 		w.boot(ctx)
 	})
 	time.Sleep(fleet.SlowTime + decideTime)
-	w.restartOfAll(ctx, source)
+	w.losePowerWithNode(ctx, source)
 }
 
-// rebootAfterCrash: the source crashes in a rolling restart, which goes on while the failover waits for its hook.
-func (w *world) rebootAfterCrash(ctx context.Context, source *machine) {
-	first := w.others()[0]
-	w.stopCleanly(first)
+// losePowerWithNode: the node of the source's machine is back before the failover has passed its hook.
+func (w *world) losePowerWithNode(ctx context.Context, source *machine) {
+	n := w.others()[1]
 	w.locked(func() {
 		w.hook = func() { time.Sleep(2 * decideTime) }
+		source.tell(verdict.EndUnknown)
 		source.crash()
-		first.boot(ctx)
+		n.boot(ctx)
 	})
-	time.Sleep(decideTime)
-	w.stopCleanly(w.members...)
-	w.locked(func() { w.boot(ctx) })
-	w.replaced(source, "after a crash that the nodes saw before their restart")
+	w.replaced(source, "after the power loss of one machine")
 	w.locked(func() { w.hook = nil })
 }
 

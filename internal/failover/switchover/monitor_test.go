@@ -19,7 +19,6 @@ import (
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
-	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/need"
@@ -47,10 +46,10 @@ type watched struct {
 	r        *Runner
 	link     atomic.Pointer[fleet.Link]
 	runs     atomic.Bool // db1 accepts a watchdog although there is no link
+	gone     atomic.Bool // it accepts none although there is one
 	logins   atomic.Int32
 	end      fakeWatchdog
 	stop     func()
-	dir      string
 	reports  *meta.Reports
 	// afterCrash is that value of kingbus_failover_accept_loss.
 	afterCrash atomic.Bool
@@ -60,7 +59,7 @@ func newWatched(t *testing.T) *watched {
 	w := &watched{one: startFake(t, "db1", uuidOne), two: startFake(t, "db2", uuidTwo), end: make(fakeWatchdog)}
 	w.one.semiSync = true
 	c, r := newCluster(t, w.one, w.two)
-	w.r, w.dir, c.status.Node.Format = r, t.TempDir(), formats.Newest
+	w.r, c.status.Node.Format = r, formats.Newest
 	hostOf(w.r).failover, hostOf(w.r).afterCrash = variable.FailoverAuto, &w.afterCrash
 	hostOf(w.r).link = func() fleet.Link { return *w.link.Load() }
 	w.connect()
@@ -78,10 +77,10 @@ func (w *watched) start(t *testing.T) {
 	w.reports = &meta.Reports{}
 	w.Monitor = detect.NewMonitor(detect.MonitorConfig{
 		Fleet: w.r.fleet, Attempt: &detect.Attempt{}, Reports: w.reports, Log: slog.New(slog.DiscardHandler),
-		ReportNow: func() {}, FS: vfs.OS{}, Dir: w.dir,
+		ReportNow: func() {},
 		Watchdog: func(context.Context, mysqlctl.Server) (detect.Watchdog, bool, error) {
 			w.logins.Add(1)
-			if !w.link.Load().Followed && !w.runs.Load() {
+			if !w.link.Load().Followed && !w.runs.Load() || w.gone.Load() {
 				return nil, false, errors.New("refused")
 			}
 			return w.end, true, nil
@@ -179,6 +178,46 @@ func testSilentLink(t *testing.T) {
 	r := string(w.reports.Own())
 	if !strings.Contains(r, `"silent":true`) || w.Verdict().Writes.Code != verdict.WritesBlocked {
 		t.Errorf("with the report %+v: %+v", r, w.Verdict())
+	}
+}
+
+// TestWatchOutlastsSilentLink: the source's machine has lost power. Its node starts again before the link has timed
+// out, and must not prevent the failover.
+func TestWatchOutlastsSilentLink(t *testing.T) { bubble.Test(t, testWatchOutlastsSilentLink) }
+
+func testWatchOutlastsSilentLink(t *testing.T) {
+	w := newWatched(t)
+	link := *w.link.Load()
+	link.Heard = time.Now()
+	w.link.Store(&link)
+	w.gone.Store(true)
+	w.end <- verdict.EndUnknown
+	elapse(3 * crashAge)
+	if err := w.reports.Receive("n2", []byte(`{"watch":{"paused":true}}`)); err != nil {
+		t.Fatal(err)
+	}
+	w.wants(t, "")
+}
+
+// TestFirstManagedServer: a node that has started without managed servers has no doubt about the first one.
+func TestFirstManagedServer(t *testing.T) { bubble.Test(t, testFirstManagedServer) }
+
+func testFirstManagedServer(t *testing.T) {
+	_, r := newCluster(t, startFake(t, "db1", uuidOne))
+	if err := r.fleet.Store.Put(t.Context(), roster.ServerPrefix+"db1", nil); err != nil {
+		t.Fatal(err)
+	}
+	reports := &meta.Reports{}
+	m := detect.NewMonitor(detect.MonitorConfig{
+		Fleet: r.fleet, Attempt: &detect.Attempt{}, Reports: reports, Log: r.cfg.Log, ReportNow: func() {},
+	})
+	paused := func() bool { return strings.Contains(string(reports.Own()), `"paused":true`) }
+	before := paused()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_ = m.Run(ctx) // always nil
+	if !before || paused() {
+		t.Errorf("paused at the start: %v; with the present settings: %v", before, paused())
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/meta"
-	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/bubble"
 )
@@ -65,7 +64,6 @@ func testPause(t *testing.T) {
 	} {
 		m := detect.NewMonitor(detect.MonitorConfig{
 			Fleet: r.fleet, Attempt: &detect.Attempt{}, Reports: &meta.Reports{}, Log: r.cfg.Log, ReportNow: func() {},
-			FS: vfs.OS{}, Dir: t.TempDir(),
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), run.lasts)
 		_ = m.Run(ctx) // always nil

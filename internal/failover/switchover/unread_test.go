@@ -37,11 +37,8 @@ func TestUnreadCommits(t *testing.T) {
 			},
 			func(w *watched) bool { return w.Facts().Emergency },
 		},
-		"unwatched stop": {
+		"start of the node": {
 			func(t *testing.T, w *watched) {
-				if err := w.EndWatch(); err != nil {
-					t.Fatal(err)
-				}
 				w.stop()
 				w.start(t)
 			},

@@ -71,6 +71,12 @@ func startSource(f Facts) string {
 		"`" + Rejoin(f.Source) + "` saves them later"
 }
 
+// awaitUnwatched returns the next step for Facts.Unwatched. The source may run behind a broken network.
+func awaitUnwatched(f Facts) string {
+	return "start the source, which loses nothing, or repair its network. If it stays away, make sure that it is " +
+		"down, and run " + f.failover() + ". If it returns later, `" + Rejoin(f.Source) + "` saves these commits"
+}
+
 // Rejoin returns the command that makes a former source a replica. name is "" if it is not known.
 func Rejoin(name string) string { return "kingbus server rejoin " + input.Shell(cmp.Or(name, "NAME")) }
 
@@ -174,7 +180,7 @@ func obstacle(f Facts) (why, next string) {
 	case f.Unwatched && !f.AcceptLoss && f.Linked:
 		return unwatched, "wait until kingbus has caught up. If this lasts, run `kingbus server list`"
 	case f.Unwatched && !f.AcceptLoss:
-		return unwatched, startSource(f)
+		return unwatched, awaitUnwatched(f)
 	case bypass != "" && f.Linked && f.Guarantee == nil && !f.replacesAfterCrash():
 		return bypass, "check again in some seconds"
 	case bypass != "" && f.Linked && !f.Witnessed:

@@ -76,8 +76,8 @@ type Facts struct {
 	// Witnessed means that a node has a direct connection, which tells a crash from a shutdown.
 	Witnessed bool
 	Ending    Ending
-	// Unwatched means that a node was stopped cleanly, and that no other node has watched the source meanwhile.
-	// It lasts until kingbus has caught up with the source.
+	// Unwatched means that a node has started, and that no other node has watched the source meanwhile. It lasts
+	// until kingbus has caught up with the source, or until the source shows that it has only crashed.
 	Unwatched bool
 	// Emergency means that the source has confirmed commits without a majority, and is not protected again yet.
 	// Forwarding means that this node still leads applications to it without one.
@@ -265,8 +265,8 @@ const unsettledShutdown = "the source is shutting down, has restarted, or has en
 	"and kingbus has not read its binlog to the end yet"
 
 // unwatched describes Facts.Unwatched.
-const unwatched = "no node has watched the source while kingbus was stopped. If the source was stopped normally " +
-	"meanwhile, it may have confirmed commits that kingbus has not read"
+const unwatched = "no node has watched the source while kingbus was down. In a normal stop or an emergency, " +
+	"the source may have confirmed commits that kingbus has not read"
 
 // MayLackRows describes the loss through servers with health.CrashedRelaxed.
 func MayLackRows(servers ...string) string {
