@@ -1,6 +1,8 @@
 package failover
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -32,6 +34,9 @@ func TestEndings(t *testing.T) {
 	x.awaitOperator("stopped normally")
 	for _, n := range x.c.Nodes {
 		n.Kill()
+		if err := os.WriteFile(filepath.Join(n.Dir, "watch-ended"), nil, 0o600); err != nil { // as 0.10.0 leaves it
+			t.Fatal(err)
+		}
 	}
 	for _, n := range x.c.Nodes {
 		n.Start()
@@ -43,9 +48,9 @@ func TestEndings(t *testing.T) {
 	rig.Restart(t, db1)
 	x.awaitVerdict(verdict.FailoverReady, db2)
 
-	t.Log("all machines reboot: the nodes stop before the source, and start before it")
+	t.Log("the nodes crash, the source is stopped, and the nodes start before it")
 	for _, n := range x.c.Nodes {
-		n.Stop()
+		n.Kill()
 	}
 	if err := db1.Stop(); err != nil {
 		t.Fatal(err)
