@@ -22,6 +22,8 @@ func TestRelease(t *testing.T) {
 	need.Servers(t) // bash and GNU tar
 	inputs := []string{
 		"README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE", "go.mod", "docs", "monitoring", "packaging",
+		"ARCHITECTURE.md", "CONTRIBUTING.md", "test/cdc/README.md", "test/e2e/failover/testdata/read-only.md",
+		"internal/admin/webhook/testdata/message.json",
 	}
 	product.Track(t, inputs...)
 	clone, user := t.TempDir(), t.TempDir()
@@ -31,7 +33,7 @@ func TestRelease(t *testing.T) {
 			t.Fatalf("%s %v: %v\n%s", name, args, err, out)
 		}
 	}
-	run(nil, "cp", append(append([]string{"-R"}, inputs...), clone)...)
+	run(nil, "cp", append(append([]string{"-R", "--parents"}, inputs...), clone)...)
 	goCommand := filepath.Join(clone, "go")
 	if err := os.WriteFile(goCommand, []byte(fakeGo), 0o755); err != nil {
 		t.Fatal(err)
