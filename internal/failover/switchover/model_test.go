@@ -54,19 +54,31 @@ var (
 // commits that a source has confirmed without kingbus.
 func TestModel(t *testing.T) {
 	need.NoRace(t)
+	need.Simulation(t)
 	runModel(t, false, need.Size(t, 1, need.More[uint64](t, 3, 40)))
 }
 
 // TestModelMaria does the same with MariaDB servers: see modelmaria_test.go.
 func TestModelMaria(t *testing.T) {
 	need.NoRace(t)
+	need.Simulation(t)
 	runModel(t, true, need.Size(t, 0, need.More[uint64](t, 2, 40)))
 }
 
 // TestModelRaces runs one history for the race detector, which makes it many times as slow.
 func TestModelRaces(t *testing.T) {
+	need.Simulation(t)
 	need.Long(t)
 	runModel(t, true, 1)
+}
+
+// longModel declares a test that plays scenes in the model. Each takes seconds, so only the full tier runs it.
+func longModel(t *testing.T) {
+	t.Helper()
+	need.NoRace(t)
+	need.Simulation(t)
+	t.Attr(need.Attribute, need.AttrSeed) // the world takes it later
+	need.Long(t)
 }
 
 func runModel(t *testing.T, maria bool, histories uint64) {

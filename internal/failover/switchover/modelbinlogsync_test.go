@@ -14,7 +14,6 @@ import (
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/variable"
-	"kingbus/test/kit/need"
 )
 
 // This file has what the model knows about kingbus_source_syncs = innodb. These rules hold in each history:
@@ -169,7 +168,7 @@ func (w *world) endSourceSyncs(ctx context.Context) {
 
 // TestModelSourceSyncs has one scene for each rule of the setting. TestModel has it among random faults.
 func TestModelSourceSyncs(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.beginWithSourceSyncs(ctx)
 		scenes := []func(context.Context, *machine){
@@ -189,7 +188,7 @@ func TestModelSourceSyncs(t *testing.T) {
 
 // TestModelSourceSyncsOfMariaDB: the setting changes nothing at a MariaDB, and the status says why.
 func TestModelSourceSyncsOfMariaDB(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	inCalmWorld(t, true, func(w *world, ctx context.Context) {
 		w.beginWithSourceSyncs(ctx)
 		source := w.repair(ctx)
@@ -207,7 +206,7 @@ func TestModelSourceSyncsOfMariaDB(t *testing.T) {
 // TestModelUnmanagedSkipsSync: a removal has not restored the sync of the source, so its record stays. kingbus would
 // not replace that server after a crash, so the record must not hide the finding about sync_binlog.
 func TestModelUnmanagedSkipsSync(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.beginWithSourceSyncs(ctx)
 		source := w.repair(ctx)

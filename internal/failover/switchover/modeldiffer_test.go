@@ -12,12 +12,11 @@ import (
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/variable"
-	"kingbus/test/kit/need"
 )
 
 // TestModelDiffer has replicas whose rows are known to differ, or are suspect.
 func TestModelDiffer(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.locked(func() { w.machines[0].quiet = true })
 		w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})

@@ -15,7 +15,7 @@ import (
 
 // TestModelHandover stops the source as systemd does. No stop may become an outage that kingbus could have avoided.
 func TestModelHandover(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	for _, maria := range []bool{false, true} {
 		t.Run(fmt.Sprint("maria=", maria), func(t *testing.T) {
 			inCalmWorld(t, maria, func(w *world, ctx context.Context) {

@@ -8,7 +8,6 @@ import (
 
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/verdict"
-	"kingbus/test/kit/need"
 )
 
 // The statements of a promotion that leave something behind. The last one makes the server writable.
@@ -36,7 +35,7 @@ func (m *machine) promotionStep(sql string) {
 
 // TestModelPromotion loses the new server after each statement of its promotion.
 func TestModelPromotion(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.locked(func() {
 			w.machines[0].quiet = true

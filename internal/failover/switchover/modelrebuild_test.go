@@ -17,7 +17,6 @@ import (
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 	"kingbus/test/kit/instancetest"
-	"kingbus/test/kit/need"
 )
 
 // past has the traits of a server that decide how it can rejoin.
@@ -154,7 +153,7 @@ var errCascade = &mysqlctl.RewindRefusal{Why: "a foreign key has cascaded", Rebu
 // TestModelRebuild has former sources whose rewind is refused. Each scene that does not heal has a guard as its only
 // obstacle.
 func TestModelRebuild(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.locked(func() { w.machines[0].quiet = true })
 		w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})

@@ -15,14 +15,13 @@ import (
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/variable"
-	"kingbus/test/kit/need"
 	"kingbus/test/kit/seed"
 )
 
 // TestModelRejoin leads a former source into each situation for which the automatic rejoin has a rule. It kills the
 // server, the leader or the new source at each point of a rewind. TestModel has rewinds among random faults.
 func TestModelRejoin(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	for _, maria := range []bool{false, true} {
 		t.Run(fmt.Sprint("maria=", maria), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/variable"
-	"kingbus/test/kit/need"
 )
 
 // lookTime is enough for one survey of the leader.
@@ -23,7 +22,7 @@ const lookTime = 15 * time.Second
 
 // TestModelRelaxed has servers whose operator has relaxed their syncs.
 func TestModelRelaxed(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	for _, maria := range []bool{false, true} {
 		t.Run(fmt.Sprint("maria=", maria), func(t *testing.T) {
 			inCalmWorld(t, maria, func(w *world, ctx context.Context) {

@@ -12,12 +12,11 @@ import (
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/variable"
-	"kingbus/test/kit/need"
 )
 
 // TestModelSettings has replicas in another time zone than the source.
 func TestModelSettings(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.locked(func() {
 			w.machines[0].quiet = true

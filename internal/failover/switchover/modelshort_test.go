@@ -15,7 +15,6 @@ import (
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/scan"
-	"kingbus/test/kit/need"
 )
 
 // logged are transactions that the stream has stored at once. statement is "" for rows.
@@ -61,7 +60,7 @@ func (w *world) beforeEnd(context.Context, uint64) (set gtid.Set, _ error) {
 
 // TestModelShortBinlog has a source that returns without the end of its binlog, before any failover.
 func TestModelShortBinlog(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.beginWithSourceSyncs(ctx)
 		scenes := []func(context.Context, *machine){

@@ -15,7 +15,6 @@ import (
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/variable"
-	"kingbus/test/kit/need"
 	"kingbus/test/kit/seed"
 )
 
@@ -100,7 +99,7 @@ func (w *world) verifyCrashed(ctx context.Context, leader *member) {
 
 // TestModelSyncs fails over to servers with a backlog. It kills the server or the leader at each point.
 func TestModelSyncs(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	for _, maria := range []bool{false, true} {
 		t.Run(fmt.Sprint("maria=", maria), func(t *testing.T) {
 			inCalmWorld(t, maria, (*world).syncScenes)
@@ -110,7 +109,7 @@ func TestModelSyncs(t *testing.T) {
 
 // TestModelSyncsErrant: the rotation after skipped syncs could purge a FLUSH that kingbus has yet to read.
 func TestModelSyncsErrant(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.withBacklog(ctx, func(_ context.Context, source *machine) {
 			w.replicas(source, (*machine).flush)

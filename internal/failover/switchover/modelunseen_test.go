@@ -14,13 +14,12 @@ import (
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/variable"
-	"kingbus/test/kit/need"
 )
 
 // TestModelUnseen loses the machine of the source. Two scenes heal, and each other one has a guard as its only
 // obstacle.
 func TestModelUnseen(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	for _, maria := range []bool{false, true} {
 		t.Run(fmt.Sprint("maria=", maria), func(t *testing.T) {
 			inCalmWorld(t, maria, func(w *world, ctx context.Context) {

@@ -10,12 +10,11 @@ import (
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/test/kit/need"
 )
 
 // TestModelUnsynced has what operators do to a server that skips syncs, or that has restarted meanwhile.
 func TestModelUnsynced(t *testing.T) {
-	need.NoRace(t)
+	longModel(t)
 	for name, c := range map[string]struct {
 		maria bool
 		scene func(*world, context.Context, *machine)
