@@ -19,17 +19,24 @@ network() {
 	ip link add switch up type bridge
 }
 
+# plug NAME gives a machine a new network stack. Its link to the switch is down.
+plug() {
+	local name=$1
+	ip netns add "$name"
+	# A machine that replaces another one must never answer with a second MAC address, which its peers would cache.
+	ip link add "$name" type veth peer name eth0 address "$(printf 02:00:00:00:00:%02x "${address[$name]}")" netns "$name"
+	ip link set "$name" master switch
+	ip -n "$name" address add "10.77.0.${address[$name]}/24" dev eth0
+	ip -n "$name" link set eth0 up
+	ip -n "$name" link set lo up
+}
+
 create() {
 	local name=$1 other
 	mkdir -p "/mnt/over/$name"/{up,work} "/mnt/$name"
 	mount -t overlay "$name" -o "lowerdir=$debian,upperdir=/mnt/over/$name/up,workdir=/mnt/over/$name/work" "/mnt/$name"
-	ip netns add "$name"
-	# A machine that replaces another one must never answer with a second MAC address, which its peers would cache.
-	ip link add "$name" type veth peer name eth0 address "$(printf 02:00:00:00:00:%02x "${address[$name]}")" netns "$name"
-	ip link set "$name" master switch up
-	ip -n "$name" address add "10.77.0.${address[$name]}/24" dev eth0
-	ip -n "$name" link set eth0 up
-	ip -n "$name" link set lo up
+	plug "$name"
+	ip link set "$name" up
 	{
 		echo 127.0.0.1 localhost
 		for other in "${!address[@]}"; do echo "10.77.0.${address[$other]} $other"; done

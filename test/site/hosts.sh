@@ -117,12 +117,18 @@ shut_down() {
 	for name; do await is_off "$name"; done
 }
 
-# cut_power HOST… ends the machines without another packet. Their disks keep even what was not synced.
+# cut_power HOST… ends the machines without another packet, and they forget their connections. Their disks keep even
+# what was not synced.
 cut_power() {
 	local name
 	for name; do ip link set "$name" down; done
 	for name; do is_off "$name" || kill -KILL "$(init_of "$name")"; done
-	for name; do await is_off "$name"; done
+	for name; do
+		await is_off "$name"
+		ip link delete "$name"
+		ip netns delete "$name"
+		plug "$name"
+	done
 }
 
 reboot_machine() {

@@ -33,6 +33,8 @@ type hazard struct {
 	deposes bool
 	// harmless means that no session may end, the source must stay, and the leader may change at most mostMoves times.
 	harmless bool
+	// neverReadOnly means that no writer may reach a read-only server, at which some applications end for good.
+	neverReadOnly bool
 	// setUp runs before the writers start. Optional.
 	setUp func(*trial, *machine)
 }
@@ -63,6 +65,13 @@ var hazards = []hazard{
 	{name: "crash loop", roles: anyMachine, hit: (*trial).crashLoop},
 	{name: "freeze", roles: anyMachine, hit: func(r *trial, m *machine) { r.later(m.freeze()) }},
 	{name: "power loss", roles: anyMachine, hit: (*trial).cutPower},
+	{name: "power dip of 1 s", roles: anyMachine, hit: dip(time.Second)},
+	{name: "power dip of 3 s", roles: theSource, hit: dip(3 * time.Second)},
+	{name: "power dip of 10 s", roles: theSource, hit: dip(10 * time.Second)},
+	{
+		name: "slow after its start", roles: theSource, neverReadOnly: true,
+		setUp: (*trial).delayFailover, hit: (*trial).stumble,
+	},
 	{name: "no descriptors", roles: anyMachine, hit: (*trial).takeDescriptors, pages: source},
 	{name: "log blocked", roles: anyNode, setUp: (*trial).moveLog, hit: (*trial).blockLog},
 
@@ -99,6 +108,8 @@ var hazards = []hazard{
 
 	{name: "first is silent", roles: []role{resolver}, hit: silence(1)},
 	{name: "both are silent", roles: []role{resolver}, hit: silence(2), lasts: aWhile},
+	{name: "names are denied", roles: []role{resolver}, hit: (*trial).denyNames, lasts: aWhile, harmless: true},
+	{name: "crash while names are denied", roles: theSource, hit: both((*trial).denyNames, (*trial).crash)},
 	{name: "crash without the first resolver", roles: []role{source, leader}, hit: both(silence(1), (*trial).crash)},
 
 	{name: "timestamps 1 h ahead", roles: theSource, hit: skew(time.Hour)},
@@ -139,18 +150,67 @@ func (r *trial) crashLoop(m *machine) {
 
 func (r *trial) cutPower(m *machine) { r.cutPowerOf([]*machine{m}) }
 
-// cutPowerOf drops what the hosts have not synced. No process can react, and no peer sees a connection end.
+// cutPowerOf keeps the hosts without power until the repair.
 func (r *trial) cutPowerOf(some []*machine) {
-	victims := r.onHostsOf(some)
+	for _, m := range r.switchOff(some) {
+		r.keepDown(m)
+		r.later(func() { must(r.t, m.disk.Remount()) })
+	}
+}
+
+// switchOff drops what the hosts have not synced, and their connections. No process can react, and no peer sees a
+// connection end. It returns all that ran on the hosts.
+func (r *trial) switchOff(some []*machine) []*machine {
+	victims, hosts := r.onHostsOf(some), map[string]bool{}
 	for _, m := range victims { // none may see the end of another
 		m.freeze()
 	}
 	for _, m := range victims {
 		r.cutOff(m)
 		must(r.t, m.disk.PowerOff())
-		r.crash(m)
-		r.later(func() { must(r.t, m.disk.Remount()) })
+		m.kill()
+		hosts[m.host] = true
 	}
+	for host := range hosts {
+		r.hosts.Reboot(host)
+	}
+	return victims
+}
+
+// dip puts a host back on the network after a short power loss. Its node starts at once. Its server stays down until
+// the repair, as in a long crash recovery.
+func dip(length time.Duration) func(*trial, *machine) {
+	return func(r *trial, m *machine) {
+		victims := r.switchOff([]*machine{m})
+		rig.Pause(r.t.Context(), length-time.Since(r.began))
+		r.hosts.Heal()
+		for _, m := range victims {
+			must(r.t, m.disk.Remount())
+			if m.server != nil {
+				r.keepDown(m)
+			}
+		}
+	}
+}
+
+// delayFailover lets the source return from a crash.
+func (r *trial) delayFailover(*machine) {
+	n := r.leader.node
+	n.Insist("config", "set", "failover-delay=1h")
+	r.later(func() { n.Insist("config", "set", "failover-delay=0") })
+}
+
+// stumble restarts a server, which accepts connections but does not respond for longer than the port holds a client.
+// It is still read-only when it goes on.
+func (r *trial) stumble(m *machine) {
+	m.kill()
+	rig.Pause(r.t.Context(), time.Second)
+	r.cutOff(m)
+	m.start()
+	thaw := m.freeze()
+	defer thaw()
+	r.hosts.Heal()
+	rig.Pause(r.t.Context(), 12*time.Second)
 }
 
 func (r *trial) cutOff(m *machine) { r.isolate(m.host) }
@@ -285,6 +345,12 @@ func (r *trial) move(m *machine) {
 
 func silence(resolvers int) func(*trial, *machine) {
 	return func(r *trial, _ *machine) { r.isolate(resolverNames[:resolvers]...) }
+}
+
+// denyNames returns when each node has refreshed its addresses.
+func (r *trial) denyNames(*machine) {
+	r.later(r.hosts.DenyNames())
+	rig.Pause(r.t.Context(), 6*time.Second)
 }
 
 // skew gives events the timestamps of a wrong clock. Linux has no namespace for the time of day.

@@ -3,6 +3,7 @@ package operations
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"kingbus/test/kit/zones"
 )
@@ -26,6 +27,8 @@ var anyServer = []role{source, replica}
 var sharedHazards = []hazard{
 	{name: "power loss with the leader", roles: anyServer, setUp: (*trial).leadHere, hit: (*trial).cutPower},
 	{name: "power loss with a follower", roles: anyServer, setUp: (*trial).leadApart, hit: (*trial).cutPower},
+	{name: "power dip with the leader", roles: theSource, setUp: (*trial).leadHere, hit: dip(2 * time.Second)},
+	{name: "power dip with a follower", roles: theSource, setUp: (*trial).leadApart, hit: dip(7 * time.Second)},
 	{name: "cut off with the leader", roles: anyServer, setUp: (*trial).leadHere, hit: (*trial).cutOff},
 	{name: "cut off with a follower", roles: anyServer, setUp: (*trial).leadApart, hit: (*trial).cutOff},
 	{name: "link flaps with the leader", roles: theSource, setUp: (*trial).leadHere, hit: (*trial).flap},

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-sql-driver/mysql"
+
 	"kingbus/test/kit/wait"
 )
 
@@ -78,11 +80,15 @@ func (o *outcome) judge() error {
 	}
 	return errors.Join(outage,
 		wait.That(!paged || after > 0 && o.at != nobody, "a healthy cluster has raised a critical alert"),
+		wait.That(!o.neverReadOnly || !errors.Is(errors.Join(o.failures...), errClosed),
+			"a writer has got error 1290"),
 		wait.That(!o.mustHandOver(), "the slow node still leads"),
 		wait.That(o.command == "" || o.replaced || !slices.Contains(anyNode, o.at), "a node's fault needs a command"),
 		wait.That(o.finished, "the case has not ended with a healthy cluster that has each confirmed commit"),
 	)
 }
+
+var errClosed = &mysql.MySQLError{Number: errReadOnly}
 
 const tableHead = `| fault | role | pause | writes during the fault | healed after the repair | alerts | result |
 | --- | --- | --- | --- | --- | --- | --- |`
@@ -150,6 +156,7 @@ func TestOracle(t *testing.T) {
 		"busy, three moves":  {func(o *outcome) { o.harmless, o.moves = true, 3 }, false},
 		"busy, failover":     {func(o *outcome) { o.harmless, o.replaced = true, true }, false},
 		"busy, lost session": {func(o *outcome) { o.harmless, o.failures = true, []error{io.EOF} }, false},
+		"error 1290":         {func(o *outcome) { o.neverReadOnly, o.failures = true, []error{errClosed} }, false},
 		"no recovery":        {func(o *outcome) { o.finished = false }, false},
 	} {
 		o := &outcome{single: single{hazard{pages: source}, source}, pause: time.Hour, admitted: true, finished: true}

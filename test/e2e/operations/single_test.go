@@ -18,7 +18,7 @@ var (
 )
 
 // usualCases run in CI.
-const usualCases = "^(source: power loss with the leader|leader: own disk hangs)$"
+const usualCases = "^(source: power dip with the leader|leader: own disk hangs)$"
 
 // casesPerSite is the least number of cases for which another installation saves time.
 const casesPerSite = 4

@@ -27,7 +27,7 @@ func (h *Hosts) StartResolvers(on ...string) {
 			h.t.Fatal(err)
 		}
 		h.t.Cleanup(func() { _ = socket.Close() }) // it has no data to lose
-		resolvers.Go(func() { zones.Resolve(socket, h.LookUp) })
+		resolvers.Go(func() { zones.Resolve(socket, h.resolve) })
 		config += "nameserver " + host.Address + "\n"
 	}
 	file := filepath.Join(h.t.TempDir(), "resolv.conf")
@@ -37,6 +37,19 @@ func (h *Hosts) StartResolvers(on ...string) {
 	for _, host := range h.All {
 		host.resolvers = file
 	}
+}
+
+// DenyNames makes the resolvers say that no name exists, as one does that belongs to another site.
+func (h *Hosts) DenyNames() (repair func()) {
+	h.denied.Store(true)
+	return func() { h.denied.Store(false) }
+}
+
+func (h *Hosts) resolve(name string) netip.Addr {
+	if h.denied.Load() {
+		return netip.Addr{}
+	}
+	return h.LookUp(name)
 }
 
 // LookUp returns the present address of a host, or the zero value. It may be called from any goroutine.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,6 +27,8 @@ type Hosts struct {
 	t      *testing.T
 	router *Host
 	All    map[string]*Host
+
+	denied atomic.Bool // see DenyNames
 }
 
 // Host is one of these machines. Its methods may be called for nil, which is this machine.
@@ -66,11 +69,7 @@ ip netns exec %[1]s sh -c 'echo 1 > /proc/sys/net/ipv4/ip_forward'
 ip link add eth0 netns %[2]s type veth peer name %[3]s netns %[1]s
 ip -n %[1]s address add 198.18.%[4]d.1/24 dev %[3]s
 ip -n %[1]s link set dev %[3]s up
-ip -n %[2]s address add %[5]s/24 dev eth0
-ip -n %[2]s link set dev lo up
-ip -n %[2]s link set dev eth0 up
-ip -n %[2]s route add default via 198.18.%[4]d.1
-`, h.router.space, one.space, name, i, one.Address)
+`, h.router.space, one.space, name, i) + one.configure()
 	}
 	h.must("", "sh", "-c", script)
 	h.rules(`table ip cuts {
@@ -84,6 +83,28 @@ ip -n %[2]s route add default via 198.18.%[4]d.1
 	chain drops { type filter hook forward priority filter; }
 }`)
 	return h
+}
+
+// configure returns the commands that set up the network of a host.
+func (h *Host) configure() string {
+	return fmt.Sprintf(`ip -n %[1]s address add %[2]s/24 dev eth0
+ip -n %[1]s link set dev lo up
+ip -n %[1]s link set dev eth0 up
+ip -n %[1]s route add default via %[3]s
+`, h.space, h.Address, netip.MustParseAddr(h.Address).Prev())
+}
+
+// Reboot gives a host a new network stack, which knows none of the former connections, and resets each one at its
+// next packet. The processes of the host must have ended. Cuts stay.
+func (h *Hosts) Reboot(name string) {
+	h.t.Helper()
+	host := h.All[name]
+	h.must("", "sh", "-c", fmt.Sprintf(`set -e
+ip -n %[2]s link set dev eth0 netns %[1]s
+ip netns delete %[2]s
+ip netns add %[2]s
+ip -n %[1]s link set dev eth0 netns %[2]s
+`, h.router.space, host.space)+host.configure())
 }
 
 // needHosts declares what a test with hosts needs.
