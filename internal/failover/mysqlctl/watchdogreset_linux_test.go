@@ -1,6 +1,7 @@
 package mysqlctl
 
 import (
+	"cmp"
 	"io"
 	"net"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
+	"kingbus/test/kit/wait"
 )
 
 // TestResetSessions has a proxy, whose sockets stand for those of the server's machine.
@@ -49,7 +51,9 @@ func TestResetSessions(t *testing.T) {
 		ended := make(chan verdict.Ending, 1)
 		go func() { ended <- w.Wait(t.Context()) }()
 		awaitValue(t, inst, "SELECT state FROM information_schema.processlist WHERE id = "+v["id"], "User sleep")
-		tc.fault([2]net.Conn{w.sleeper.Conn().NetConn(), w.idler.Conn().NetConn()}, far)
+		own := [2]net.Conn{w.sleeper.Conn().NetConn(), w.idler.Conn().NetConn()}
+		awaitQuiet(t, own[sleeper], own[idler], far[sleeper], far[idler])
+		tc.fault(own, far)
 		got := <-ended
 		if got == verdict.EndSession {
 			got = w.Wait(t.Context())
@@ -60,13 +64,30 @@ func TestResetSessions(t *testing.T) {
 	}
 }
 
+func control(c net.Conn, f func(fd int) error) error {
+	raw, err := c.(*net.TCPConn).SyscallConn()
+	if err == nil {
+		_ = raw.Control(func(fd uintptr) { err = f(int(fd)) }) // the socket is open
+	}
+	return err
+}
+
+// awaitQuiet waits until all data are acknowledged. Otherwise, a socket would get its reset without a probe.
+func awaitQuiet(t *testing.T, sockets ...net.Conn) {
+	for _, c := range sockets {
+		wait.For(t, "the last acknowledgement", func() error {
+			return control(c, func(fd int) error {
+				left, err := unix.IoctlGetInt(fd, unix.SIOCOUTQ)
+				return cmp.Or(err, wait.That(left == 0, "%d bytes are left", left))
+			})
+		})
+	}
+}
+
 // forget removes sockets without a packet, as a power loss does.
 func forget(t *testing.T, sockets ...*net.TCPConn) {
 	for _, c := range sockets {
-		raw, err := c.SyscallConn()
-		if err == nil {
-			_ = raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_TCP, unix.TCP_REPAIR, 1) })
-		}
+		err := control(c, func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_TCP, unix.TCP_REPAIR, 1) })
 		if err != nil {
 			need.Lacks(t, "TCP_REPAIR: "+err.Error())
 		}
