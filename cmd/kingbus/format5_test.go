@@ -75,6 +75,14 @@ func TestFormat11(t *testing.T) {
 	}
 }
 
+// TestFormat12 is the same for bb26936e, with doubts about servers and a backup, and accepted findings.
+func TestFormat12(t *testing.T) {
+	t.Parallel()
+	if need.OwnNetwork(t) {
+		openStored(t, 12, "mysql-upgraded", "mariadb-new")
+	}
+}
+
 // openStored checks the stored directories of a format. The fast tier opens only the first one.
 func openStored(t *testing.T, format int, names ...string) {
 	t.Helper()
@@ -107,11 +115,7 @@ func openStored(t *testing.T, format int, names ...string) {
 				// Otherwise, the node removes the stored records of failed backups, because they are old by now.
 				args = append(append(args, archive...), "--backup-overdue", "20000d")
 			}
-			want := strings.Split(strings.TrimRight(string(read(t, filepath.Join(dir, "expected.txt"))), "\n"), "\n")
-			if len(want) < 15 {
-				t.Errorf("only %d lines are expected", len(want))
-			}
-			released := newestState(t, dir)
+			want, released := expectedLines(t, dir), newestState(t, dir)
 			for range 2 { // the second start reads what the first one has written
 				d := serveProgram(t, os.Args[0], data, args...)
 				d.ownToken = token
@@ -123,6 +127,25 @@ func openStored(t *testing.T, format int, names ...string) {
 			}
 		})
 	}
+}
+
+// expectedLines reads expected.txt. It decodes the JSON of the archived settings, so that spaces do not count.
+func expectedLines(t *testing.T, dir string) []string {
+	t.Helper()
+	lines := strings.Split(strings.TrimRight(string(read(t, filepath.Join(dir, "expected.txt"))), "\n"), "\n")
+	if len(lines) < 15 {
+		t.Errorf("only %d lines are expected", len(lines))
+	}
+	for i, line := range lines {
+		if words := strings.SplitN(line, " ", 3); words[0] == "archived" {
+			var value any
+			if err := json.Unmarshal([]byte(words[2]), &value); err != nil {
+				t.Fatal(err)
+			}
+			lines[i] = fmt.Sprintf("archived %s %v", words[1], value)
+		}
+	}
+	return lines
 }
 
 // checkStored checks that the node has the lines of expected.txt, and accepts the stored passwords.
@@ -362,6 +385,7 @@ func (d *daemon) checkStoredTokens(dir string, format int) {
 		9:  {"ops.token": true, "data/keys/" + keys.TokenFile: false},
 		10: {"ops.token": true, "data/keys/" + keys.TokenFile: false},
 		11: {"ops.token": true, "data/keys/" + keys.TokenFile: false},
+		12: {"ops.token": true, "data/keys/" + keys.TokenFile: false},
 	}
 	for file, valid := range tokens[format] {
 		token := strings.TrimSpace(string(read(d.t, filepath.Join(dir, file))))
@@ -400,13 +424,14 @@ func (s surface) addStoredState(path string) error {
 		return err
 	}
 	s.add("final %v", state.Final)
-	spaced := strings.NewReplacer(`":`, `": `, `,"`, `, "`, "é", `\u00e9`) // as in expected.txt
 	for key, value := range state.Settings {
-		sorted, err := json.Marshal(value)
-		if err != nil {
-			return err
+		s.add("archived %s %v", key, value)
+	}
+	if table, has := state.Settings[formats.DistrustKey].(map[string]any); has { // a line for each record
+		records, _ := table["records"].([]any)
+		for _, record := range records {
+			s.add("archived %s %v", formats.DistrustKey, record)
 		}
-		s.add("archived %s %s", key, spaced.Replace(string(sorted)))
 	}
 	root := filepath.Join(path, "..", "..")
 	for format := range formats.Newest + 1 {
