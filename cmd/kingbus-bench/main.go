@@ -69,7 +69,7 @@ Exit codes:
 		&cfg.Baseline,
 		"baseline",
 		"",
-		"binary of 0.9.0 for the phase drain (default: built from the clone); adds it to the pauses and zones",
+		"binary of 0.10.0 for the phase drain (default: built from the clone); adds it to the pauses and zones",
 	)
 	flags.BoolVar(&cfg.Fresh, "fresh", false, "make new binlogs")
 	flags.StringVar(

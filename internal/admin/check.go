@@ -43,8 +43,7 @@ func (s *Server) clusterOf(st api.Status) check.Cluster {
 		Upstream: st.Source.Upstream, Archive: st.Archive, Reads: st.Reads, Slots: st.Slots, Kept: st.Source.Kept,
 		Node: st.Cluster.Name, NotReady: st.Reasons, StoresNothing: len(fullOf(st.Cluster)) > 0, Voters: st.Voters,
 		Encryption: st.Encryption, Placement: st.Placement, Held: st.Upgrade != nil && st.Upgrade.Held,
-		Corrupt: st.Cluster.Damaged > 0, Format: st.Cluster.Format, Defaults: st.Defaults,
-		Comparing: s.cfg.Servers.CompareFindings(time.Now()),
+		Corrupt: st.Cluster.Damaged > 0, Comparing: s.cfg.Servers.CompareFindings(time.Now()),
 	}
 	if g := st.Cluster; g.Stale && g.Installing == nil && g.Role != api.RoleWaiting { // the last reason says only that
 		c.NotReady = st.Reasons[:max(0, len(st.Reasons)-1)]

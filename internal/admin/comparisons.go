@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/distrust"
@@ -59,11 +58,6 @@ func (s *Server) recordCompareRun(ctx context.Context, _ *http.Request, run rost
 	const maxHost = 255
 	if run.Machine == "" || len(run.Machine) > maxHost {
 		return "", fail(api.CodeBadRequest, "the outcome needs the name of a machine")
-	}
-	if s.cfg.Status().Cluster.Format < formats.CompareTimer {
-		return "", NewError(api.CodeConflict,
-			fmt.Sprintf("the record of a regular comparison needs data format %d", formats.CompareTimer),
-			formats.Finish)
 	}
 	return fmt.Sprintf("record the regular comparison on %q", run.Machine),
 		s.cfg.Servers.RecordCompareRun(ctx, run, time.Now().UTC())

@@ -24,9 +24,7 @@ type comparing struct {
 }
 
 func newComparing(t *testing.T) comparing {
-	status := sample()
-	status.Cluster.Format = formats.Newest
-	s := newServer(t, status, exporter{})
+	s := newServer(t, sample(), exporter{})
 	c := comparing{t, s, s.cfg.Servers.(interface {
 		While(func(*roster.Roster) error) *roster.Store
 	}).While(func(*roster.Roster) error { return nil })}

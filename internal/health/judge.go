@@ -74,8 +74,6 @@ type Standing struct {
 	Differences []Difference
 	// Records are its open ones in the table of package distrust, and SourceRecords are those of the source.
 	Records, SourceRecords []distrust.Record
-	// Suspicion is zero unless a backup has found corrupt data in a copy of the server.
-	Suspicion Suspicion
 	// Untracked is why kingbus would not notice a crash with relaxed syncs, or "".
 	Untracked string
 	// Left is why kingbus does not rejoin this former source by itself, or "".

@@ -11,28 +11,22 @@ import (
 // the disk or the memory of the backup machine can be the cause too.
 const SuspectedCorruption = "suspected_corruption"
 
-// Suspicion identifies a corrupt copy. From is the name under which the backup machine reaches the server.
-type Suspicion struct {
-	ID, From string
-	Time     time.Time
-}
-
 // suspectedCorruption returns nothing once an operator has accepted the finding. The next corrupt copy has another
 // ID, so it counts again.
 func suspectedCorruption(c *Case) Findings {
-	s := c.Suspicion // only the archive's status has it while an older node leads
+	var s distrust.Record // its Server is the name under which the backup machine reaches the server
 	for _, r := range c.Records {
-		if r.Reason == distrust.Corrupt && r.Found.After(s.Time) {
-			s = Suspicion{ID: r.Origin, From: r.Server, Time: r.Found}
+		if r.Reason == distrust.Corrupt && r.Found.After(s.Found) {
+			s = r
 		}
 	}
-	if s.ID == "" {
+	if s.Origin == "" {
 		return nil
 	}
 	f := Finding{
-		ID: SuspectedCorruption, Server: c.Name, Detail: s.ID, Acceptable: true,
+		ID: SuspectedCorruption, Server: c.Name, Detail: s.Origin, Acceptable: true,
 		Text: "its files may be corrupt, because a backup found corrupt data in its copy at " +
-			s.Time.UTC().Format(time.DateTime) + " UTC. Failovers and rebuilds prefer other servers",
+			s.Found.UTC().Format(time.DateTime) + " UTC. Failovers and rebuilds prefer other servers",
 	}
 	repair := "replace its data with `" + c.rejoin() + " --rebuild --force-copy`"
 	if c.MariaDB() {
@@ -41,7 +35,7 @@ func suspectedCorruption(c *Case) Findings {
 	if c.Source == nil {
 		repair = "switch over to another server, and then " + repair
 	}
-	f.Next = repair + ". The finding ends when `kingbus backup create --from " + input.Shell(s.From) +
+	f.Next = repair + ". The finding ends when `kingbus backup create --from " + input.Shell(s.Server) +
 		"` succeeds on the backup machine. If that machine was the cause, run `" + f.AcceptCommand() + "`"
 	return when(!c.Accepted.Covers(f), f)
 }

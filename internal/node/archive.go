@@ -35,7 +35,7 @@ func (n *Node) buildBinlog() {
 func (n *Node) buildArchive() {
 	n.archiver.Prepare(archiving.Progress{
 		CommitsWait: n.semi.Awaited, Received: n.uplink.ReceivedUntil, CurrentUntil: n.witness.CurrentUntil,
-		Protecting: n.rehearsal.Protecting, Servers: n.trust.Known, AllowsPlain: n.allowsPlainArchive,
+		Servers: n.trust.Known,
 		Left: func() bool {
 			source, _, err := n.follow.Setting()
 			return err == nil && source.Left

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/wire"
@@ -48,7 +47,7 @@ func (c *clusterCA) nodes() map[string]*fleet.NodeCA {
 
 func (c *clusterCA) CA() install.ClusterCA {
 	ca, _ := c.n.certificates.CA() // the renewal logs the error
-	if ca == nil || c.n.stream.Status().Node.Format < formats.CAFiles {
+	if ca == nil {
 		return install.ClusterCA{}
 	}
 	return install.ClusterCA{

@@ -16,7 +16,7 @@ func (n *Node) buildPlacement() {
 	n.rehearsal = rehearsal.New(rehearsal.Config{
 		Settings: n.cfg, Stream: n.stream, Variables: n.variables, Users: n.users, Follow: n.follow, Fleet: n.servers,
 		Logins: n.logins, Trust: n.trust, Dialer: n.dialer, Route: n.dialer.Route, Reports: &n.reports,
-		AvoidsLoopback: n.avoidsLoopback,
+		AvoidsLoopback: n.avoidsLoopback, PortClosed: n.portClosed,
 	})
 	n.watcher = observe.NewWatcher(observe.Config{
 		Group: n.stream.Cluster(), Reports: &n.reports, Recorder: n.journal, Link: n.observedLink,

@@ -21,7 +21,6 @@ import (
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/settings/follow"
-	"kingbus/internal/settings/permission"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive/upload"
@@ -37,8 +36,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[history.List](t, formats.Setting, history.Key)
 	formattest.Check[bool](t, formats.Setting, formats.LoopbackKey)
 	formattest.Check[uint16](t, formats.Setting, formats.HoldKey)
-	formattest.Check[[]string](t, formats.Setting, permission.Key)
-	formattest.Check[*permission.Report](t, formats.Report, "doors")
+	formattest.Check[[]string](t, formats.Setting, formats.PermissionsKey)
 	formattest.Check[[]string](t, formats.Report, "newer")
 	formattest.Check[semisync.Role](t, formats.Setting, semirole.Key)
 	formattest.Check[source.Upstream](t, formats.Setting, source.UpstreamKey)

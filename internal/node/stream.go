@@ -22,7 +22,6 @@ import (
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/settings/password"
-	"kingbus/internal/settings/permission"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive/upload"
@@ -33,11 +32,10 @@ import (
 // for the requests and reports of other nodes.
 type core struct {
 	*Process
-	stream      *stream.Stream
-	variables   *variable.Store
-	permissions *permission.Store
-	networks    ports.Networks
-	journal     *journal.Recorder // the events of the cluster
+	stream    *stream.Stream
+	variables *variable.Store
+	networks  ports.Networks
+	journal   *journal.Recorder // the events of the cluster
 
 	hooks   hook.Set
 	semi    *semisync.Replica     // acknowledges to the source
@@ -75,7 +73,7 @@ func (p *Process) openCore(key datakey.Identities, describe observe.Source) (*co
 		FirstSettings: map[string]json.RawMessage{
 			formats.LoopbackKey:          meta.Encode(true),
 			formats.UnloggedPasswordsKey: password.NoneLogged(),
-			permission.Key:               permission.None(),
+			formats.PermissionsKey:       meta.Encode([]string{}),
 		},
 		ApplySettings: c.applySettings,
 		AmendSettings: func(ctx context.Context, before meta.Settings, values settingValues) settingValues {
@@ -86,7 +84,6 @@ func (p *Process) openCore(key datakey.Identities, describe observe.Source) (*co
 		Reports:  &c.reports,
 	})
 	c.variables = variable.NewStore(c.stream, c.cfg.Variables)
-	c.permissions = permission.NewStore(c.stream)
 	c.journal = journal.NewRecorder(c.stream, c.cfg.Peers.Name, c.log.With("part", "events"))
 	c.observe()
 	c.witness = uplink.NewWitness(&c.requests, c.stream, c.following, c.log.With("part", "source"))

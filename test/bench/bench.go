@@ -50,7 +50,7 @@ func Phases() []Phase {
 		{"fan-out", "commits per second of a source with 400 replicas", nil, (*bench).fanOut},
 		{"leader", "pause of a client's commits when the leader changes", nil, (*bench).leader},
 		{"switchover", "the same during a planned change of the source", nil, (*bench).switchover},
-		{"drain", "the same through primary-listen, beside 0.9.0", nil, (*bench).drain},
+		{"drain", "the same through primary-listen, beside 0.10.0", nil, (*bench).drain},
 		{"failover", "the same when the source is killed or frozen", nil, (*bench).failover},
 		{"group-failover", "the same with Group Replication", nil, (*bench).groupFailover},
 		{"backlog", "the same for both after 5 minutes of sysbench", nil, (*bench).backlog},
@@ -90,7 +90,7 @@ type Config struct {
 	Only    []string // phases; all of them if empty
 	Quick   bool     // a tenth of the data, to check that everything works
 	Fresh   bool     // generate the binlogs again
-	// Baseline is the binary of 0.9.0 for the phase drain. If it is empty, that phase builds it. Otherwise, it also
+	// Baseline is the binary of 0.10.0 for the phase drain. If it is empty, that phase builds it. Otherwise, it also
 	// runs beside each figure of the first table of docs/performance.md.
 	Baseline string
 	// Rounds is the number of rounds of each interruption. If it is 0, each has its own number.

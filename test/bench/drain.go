@@ -16,12 +16,12 @@ import (
 	"kingbus/test/kit/product"
 )
 
-// baseline is the commit of 0.9.0, whose drain cut connections instead of cancelling. A switchover may pause writers
-// with autocommit at most 1.1 times as long as with that release.
-const baseline = "37f49e19"
+// baseline is the commit of 0.10.0. A switchover may pause writers with autocommit at most 1.1 times as long as with
+// that release.
+const baseline = "bb26936e"
 
 // baselineSuffix ends the names of the figures of that release.
-const baselineSuffix = ", 0.9.0"
+const baselineSuffix = ", 0.10.0"
 
 // portLoad is what runs through the ports during a switchover. Each node has one writer with autocommit.
 type portLoad struct {
@@ -61,7 +61,7 @@ func (b *bench) drain(ctx context.Context) (err error) {
 	return nil
 }
 
-// baselineBinary returns Config.Baseline, or builds 0.9.0 from the history of the clone.
+// baselineBinary returns Config.Baseline, or builds 0.10.0 from the history of the clone.
 func (b *bench) baselineBinary(ctx context.Context) (string, error) {
 	if b.cfg.Baseline != "" {
 		return filepath.Abs(b.cfg.Baseline)
@@ -74,7 +74,7 @@ func (b *bench) baselineBinary(ctx context.Context) (string, error) {
 		`CGO_ENABLED=0 go build -trimpath -o kingbus ./cmd/kingbus`
 	tree := b.newDir("release")
 	if out, err := exec.CommandContext(ctx, "sh", "-c", build, root, baseline, tree).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build 0.9.0: %w: %s; you can name its binary with --baseline", err, out)
+		return "", fmt.Errorf("build 0.10.0: %w: %s; you can name its binary with --baseline", err, out)
 	}
 	return filepath.Join(tree, "kingbus"), nil
 }

@@ -111,7 +111,7 @@ func (b *bench) failover(ctx context.Context) error {
 	}))
 }
 
-// withBaseline repeats the first loss with 0.9.0, if Config.Baseline names its binary.
+// withBaseline repeats the first loss with 0.10.0, if Config.Baseline names its binary.
 func (b *bench) withBaseline(all []loss) []loss {
 	if b.cfg.Baseline == "" {
 		return all

@@ -50,7 +50,7 @@ func (t *trio) withMySQLPeers(ctx context.Context, f func([]peer) error) error {
 	})
 }
 
-// ofBaseline returns the same set-up with the binary of 0.9.0.
+// ofBaseline returns the same set-up with the binary of 0.10.0.
 func ofBaseline(start setUp) setUp {
 	return func(t *trio, ctx context.Context) (err error) {
 		defer func(binary string) { t.b.cfg.Kingbus = binary }(t.b.cfg.Kingbus)

@@ -115,7 +115,7 @@ pages_of() {
 }
 
 # docs/upgrade.md upgrades from the first version to the second. Both packages have the same binary.
-old_version=0.9.0
+old_version=0.10.0
 new_version=$(sed -n 's/^var version = "\(.*\)"$/\1/p' cmd/kingbus/version.go)
 
 if [ "${1:-}" != inside ]; then

@@ -30,7 +30,7 @@ if [ -z "$packages" ]; then
 	cgroup=$(new_cgroup)
 	packages=$(mktemp -d)
 	trap 'rm -rf "$packages"; find "$cgroup" -type d -delete' EXIT
-	packaging/package.sh "$format" 0.9.0 "$(go env GOARCH)" "$packages/old.$format" >/dev/null
+	packaging/package.sh "$format" 0.10.0 "$(go env GOARCH)" "$packages/old.$format" >/dev/null
 	packaging/package.sh "$format" "$version" "$(go env GOARCH)" "$packages/new.$format" >/dev/null
 	(
 		echo 0 >"$cgroup/cgroup.procs"

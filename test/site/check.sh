@@ -5,7 +5,7 @@
 #	test/site/check.sh [distribution|address|SERVER|month-SERVER|interrupted|replica|upgrade-SERVER]…
 #
 # SERVER is mariadb or mysql. The first four are the default, with both servers.
-# An upgrade starts from 0.9.0.
+# An upgrade starts from 0.10.0.
 # With KEEP=1, a failed site stays up for site.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -17,15 +17,15 @@ site() { test/site/site.sh "$1" $name "${@:2}"; }
 trap '[[ $? != 0 && ${KEEP:-} ]] && echo "the site $name stays up" || site down; rm -r "$work"' EXIT
 packaging/package.sh deb "$version" "$(go env GOARCH)" "$work/kingbus.deb" >/dev/null
 
-# build_old makes the package and the collection of 0.9.0 in $old, with their own binary, units and scripts.
+# build_old makes the package and the collection of 0.10.0 in $old, with their own binary, units and scripts.
 old=$work/old
 build_old() {
 	[ ! -e "$old" ] || return 0
 	mkdir -p "$old/kept"
-	git archive 37f49e19 | tar --extract --directory "$old"
-	MAKEFLAGS='' make --directory "$old" deb VERSION=0.9.0 >/dev/null
+	git archive bb26936e | tar --extract --directory "$old"
+	MAKEFLAGS='' make --directory "$old" deb VERSION=0.10.0 >/dev/null
 	mv "$old"/bin/kingbus_*.deb "$old/kept/old.deb"
-	"$old/packaging/collection.sh" 0.9.0 "$old/kept/collection"
+	"$old/packaging/collection.sh" 0.10.0 "$old/kept/collection"
 }
 
 for part; do

@@ -1,10 +1,10 @@
-# For life.sh: a site of 0.9.0 tries this version, goes back, and then upgrades for good. check.sh provides the old
+# For life.sh: a site of 0.10.0 tries this version, goes back, and then upgrades for good. check.sh provides the old
 # package as /packages/old.deb, and its collection as /packages/collection.
 # shellcheck disable=SC2034,SC2154 # site.sh and life.sh share their variables
 
 upgrade_steps=(set_up_with_old_collection adopt refuse_difference upgrade keep_files run_again refuse_settings downgrade
 	use_old upgrade crash_source lose_source replace_machine finish refuse_downgrade)
-nodes=(db1 r1 k3) old_format=11
+nodes=(db1 r1 k3) old_format=12
 
 set_up_with_old_collection() {
 	sql db1 'REVOKE ALL ON *.* FROM shop; GRANT ALL ON shop.* TO shop' # it would hang behind these commits
@@ -25,8 +25,6 @@ runs() {
 	await_protection
 	for name in "${nodes[@]}"; do
 		prints "$sum *" on "$name" cksum "/proc/$(property "$name" kingbus MainPID)/exe"
-		# The comparison of 0.9.0 does not find its node if the environment has a setting. run_again tries the new one.
-		[ "$1" != old.deb ] || on "$name" systemctl reset-failed 'kingbus-compare*'
 		prints '' on "$name" systemctl list-units --state failed,not-found --no-legend 'kingbus*'
 	done
 	prints "$2" ask 'r["cluster"]["format"]' status
@@ -74,14 +72,10 @@ keep_files() {
 	fingerprint >before
 	adopt
 	fingerprint | diff before - >changes || true
-	# The file with the source's options is converted, and the tuning leaves the files that the server reads last.
-	! grep -E '^(max_|slave_parallel|ssl_)' /mnt/{db1,r1}/etc/mysql/*.conf.d/zz-kingbus* || fail "these lines have not moved"
 	for file in "${edited[@]}"; do
-		[[ $file == *-source.cnf ]] || grep -qx '# edited' "$file" || fail "$file has lost an edit"
+		grep -qx '# edited' "$file" || fail "$file has lost an edit"
 	done
-	[ -z "$(find /mnt/r1/etc/mysql -name zz-kingbus-source.cnf)" ] || fail "r1 still reads the source's options last"
-	! grep -q '^<.*zz-kingbus-source.cnf' changes || on r1 grep -q +01:00 /etc/mysql/conf.d/00-kingbus-source.cnf
-	! grep '^<' changes | grep -Ev 'zz-kingbus(-source|-added)?.cnf' || fail "the playbook has changed these files, or has restarted these nodes"
+	! grep '^<' changes || fail "the playbook has changed these files, or has restarted these nodes"
 	sed -n 's/^> .* /  added /p' changes
 	is_complete
 }
@@ -106,9 +100,9 @@ refuse_line() {
 
 refuse_settings() {
 	refused 'No machine has a newer' downgrade
-	refuse_line /etc/kingbus/kingbus.yaml 'archive-unencrypted: true' archive-unencrypted
-	refuse_line /etc/kingbus-backup/backup.env 'CREATE_OPTIONS="--despite backup"' despite
-	refuse_line /etc/kingbus-backup/backup.env KINGBUS_ARCHIVE_UNENCRYPTED=true ARCHIVE_UNENCRYPTED
+	refuse_line /etc/kingbus/kingbus.yaml 'primary-accept-window: true' primary-accept-window
+	refuse_line /etc/kingbus-backup/backup.env 'CREATE_OPTIONS="--newer-flag"' newer-flag
+	refuse_line /etc/kingbus-backup/backup.env KINGBUS_PRIMARY_ACCEPT_WINDOW=true PRIMARY_ACCEPT_WINDOW
 }
 
 downgrade() {
@@ -134,8 +128,8 @@ use_old() {
 
 finish() {
 	play finish
-	runs kingbus.deb 12
+	runs kingbus.deb 13
 	lacks HOLD_DATA_FORMAT cat /mnt/{db1,r1,k3}/etc/kingbus/environment
 }
 
-refuse_downgrade() { refused 'writes data format 12' downgrade -e kingbus_package=old.deb; }
+refuse_downgrade() { refused 'writes data format 13' downgrade -e kingbus_package=old.deb; }

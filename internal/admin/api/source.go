@@ -78,7 +78,7 @@ type Followed struct {
 	Until string `json:"until,omitempty"`
 	// Keys are the pinned keys of the source and the managed servers, by address.
 	Keys map[string]follow.Keys `json:"keys,omitempty"`
-	// Authorities are the CAs that may renew pinned keys. Only an older node lacks the field.
+	// Authorities are the CAs that may renew pinned keys.
 	Authorities follow.Authorities `json:"authorities,omitzero"`
 	// Servers says how the source and the managed servers prove who they are.
 	Servers []archive.Server `json:"servers,omitempty"`

@@ -19,7 +19,6 @@ import (
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/replication/server"
 	"kingbus/internal/replication/source"
-	"kingbus/internal/settings/permission"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/storage/archive/upload"
 	"kingbus/internal/storage/history"
@@ -56,9 +55,6 @@ type Status struct {
 	Upgrade *Upgrade `json:"upgrade,omitempty"`
 	// Encryption has the nodes that are up, and encrypt their data directories.
 	Encryption []check.Encryption `json:"encryption,omitempty"`
-	// Defaults says for each node that is up where it has no setting for the source's TLS, the archive's key or the
-	// networks of its port. It is missing before data format 12.
-	Defaults []permission.Default `json:"defaults,omitempty"`
 	// Reads is the MySQL server to which this node forwards reads. nil: none.
 	Reads *readproxy.Status `json:"reads,omitempty"`
 	// Port describes primary-listen of this node. It is missing without that setting.

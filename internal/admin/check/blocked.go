@@ -7,12 +7,12 @@ import "slices"
 
 func (l Login) blockedBySource() bool { return l.Source && l.Code == VoterBlocked }
 
-// AsLearner returns what the status has of a node that does not vote: a block by the source, and Loopback.
+// AsLearner returns what the status has of a node that does not vote: a block by the source, Closed and Loopback.
 func (v Voter) AsLearner() []Voter {
-	out := Voter{Name: v.Name, Forwards: v.Forwards, Learner: true, Loopback: v.Loopback}
+	out := Voter{Name: v.Name, Forwards: v.Forwards, Closed: v.Closed, Learner: true, Loopback: v.Loopback}
 	if i := slices.IndexFunc(v.Logins, Login.blockedBySource); i >= 0 {
 		out.Logins = v.Logins[i : i+1]
-	} else if len(v.Loopback) == 0 {
+	} else if len(v.Loopback) == 0 && !v.Closed {
 		return nil
 	}
 	return []Voter{out}

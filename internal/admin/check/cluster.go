@@ -15,7 +15,6 @@ import (
 	"kingbus/internal/replication/semisync"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/settings/password"
-	"kingbus/internal/settings/permission"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/storage/archive/upload"
 )
@@ -61,8 +60,6 @@ type Cluster struct {
 	Stopped []health.Finding
 	// Held means that the cluster keeps an older data format.
 	Held bool
-	// Format is the data format of the cluster, or 0 if it is unknown.
-	Format uint16
 	// Notifying has the findings about notifications, and about the logs of the other nodes.
 	Notifying []health.Finding
 	// Comparing has the findings about the regular comparisons.
@@ -73,8 +70,6 @@ type Cluster struct {
 	Exposure password.Exposure
 	// Encryption has the nodes that are up, and encrypt their data.
 	Encryption []Encryption
-	// Defaults are those on which the nodes rely.
-	Defaults []permission.Default
 	// Placement, Kept, Upstream, Archive and Reads may be nil.
 	Placement *placement.Status
 	Kept      *source.Kept

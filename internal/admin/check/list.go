@@ -50,7 +50,7 @@ func (f *findings) collect(c Cluster, servers func()) {
 	f.rotations(c.Rotating)
 	f.loggedPasswords(c.Exposure)
 	f.encryption(c)
-	f.defaults(c)
+	f.closedPorts(c.Voters)
 }
 
 // rotations adds the accounts whose password rotation is unfinished.
@@ -344,7 +344,6 @@ func (f *findings) recovery(c Cluster) {
 		})
 	}
 	f.access(a)
-	f.archivedKeys(c)
 	f.backups(a.Backups, c.Source)
 	if e := a.Expiring; e != nil {
 		f.warn(health.Finding{

@@ -87,3 +87,18 @@ func (f *findings) machines(c Cluster) {
 		})
 	}
 }
+
+// closedPorts adds the nodes whose primary-listen lacks its networks.
+func (f *findings) closedPorts(nodes []Voter) {
+	for _, v := range nodes {
+		if v.Closed {
+			f.warn(health.Finding{
+				ID: "port_closed", About: health.AboutNode, Name: v.Name, Brief: "admits no applications",
+				Text:    "primary-listen refuses all connections, because primary-networks is not set",
+				Command: "kingbus config set primary-networks=NETWORKS",
+				Next: "NETWORKS are those of your applications, like 10.0.1.0/24. To admit everybody, " +
+					"give 0.0.0.0/0,::/0",
+			})
+		}
+	}
+}

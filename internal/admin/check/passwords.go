@@ -20,9 +20,6 @@ func (f *findings) loggedPasswords(e password.Exposure) {
 	}
 	const upgrade = "first upgrade kingbus on all machines, because an older one can log the new passwords, too"
 	switch {
-	case e.Early:
-		found.Next = upgrade + ". Finish the upgrade, and then rotate the passwords: " +
-			"see docs/security.md#rotate-the-mysql-passwords"
 	case e.ByHand:
 		found.Next = upgrade + ". Then change the passwords by hand: see docs/security.md#rotate-the-mysql-passwords"
 	case slices.Contains(e.Users, health.BackupUser):

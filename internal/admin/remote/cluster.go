@@ -37,7 +37,7 @@ func (c Cluster) View(ctx context.Context) (prepare.View, error) {
 	view := prepare.View{
 		Source: s.Address, Stopped: followed.Stopped, Executed: st.Stream.Executed, Purged: st.Stream.Purged,
 		UUID: st.Node.ServerUUID, ServerID: st.Node.ServerID, Voters: st.Cluster.Voters(),
-		Problem: strings.TrimSuffix(s.Error+"; "+s.NextStep, "; "), Format: st.Cluster.Format, Left: followed.Left,
+		Problem: strings.TrimSuffix(s.Error+"; "+s.NextStep, "; "), Left: followed.Left,
 	}
 	if user := followed.Said.User; user != nil {
 		view.User = *user
@@ -58,7 +58,7 @@ func (c Cluster) View(ctx context.Context) (prepare.View, error) {
 	default:
 		view.SemiSync.Mode = s.SemiSync.Mode
 	}
-	view.Accepted, _ = api.OpListAcceptedFindings.Call(ctx, c.Client) // an older node has none
+	view.Accepted, _ = api.OpListAcceptedFindings.Call(ctx, c.Client) // without them, prepare only reports more
 	var variables []variable.Shown
 	if err == nil {
 		variables, err = api.OpListVariables.Call(ctx, c.Client)

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"kingbus/internal/admin/api"
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/settings/follow"
@@ -18,10 +17,6 @@ func (c Cluster) Servers(ctx context.Context) ([]fleet.Listed, error) {
 
 // CA implements install.Cluster.
 func (c Cluster) CA(ctx context.Context) (install.ClusterCA, error) {
-	st, err := api.OpGetStatus.Call(ctx, c.Client)
-	if err != nil || st.Cluster.Format < formats.CAFiles { // an older node lacks the operation
-		return install.ClusterCA{}, err
-	}
 	return api.OpGetReplicaCA.Call(ctx, c.Client)
 }
 

@@ -46,19 +46,11 @@ type Record struct {
 // HeardKey is the setting with the last sign of life of an idle source that skips the sync of its binlog.
 const HeardKey = "heard"
 
-// ArchivedServers is the data format from which the archive has the addresses, keys and CAs of the servers, and
-// the addresses of the nodes.
-const ArchivedServers = 12
-
 // CAFilesKey is the setting that says where the machines of the servers have the cluster's CA.
 const CAFilesKey = "ca-files"
 
-// CAFiles is the data format of CAFilesKey, and so the first in which managed replicas verify the nodes. An older
-// leader would not turn that off for a node that they cannot verify.
-const CAFiles = 12
-
 // AuthoritiesKey is the setting with the CAs that may renew pinned keys, and ExpectedKey that with the certificate
-// which applications expect. Older nodes ignore both, so they are also written in earlier formats.
+// which applications expect.
 const (
 	AuthoritiesKey = "server-cas"
 	ExpectedKey    = "expected-certificate"
@@ -146,7 +138,7 @@ func settings() []Record {
 		{Setting, StopsKey, 9, nil, "the statements and incidents in the binlog that stop the replay of a backup"},
 		{Setting, DriftsKey, Drifts, nil, "the servers whose rows have differed in a backup test, and until when"},
 		{Setting, "password/", 7, nil, "the present and the next password from a rotation, by user"},
-		{Setting, UnloggedPasswordsKey, UnloggedPasswords, nil, "the accounts whose password is in no binlog"},
+		{Setting, UnloggedPasswordsKey, 12, nil, "the accounts whose password is in no binlog"},
 		{Setting, "token/", 6, nil, "a [join token](token.md), by its hash"},
 		{
 			Setting, TokenPrefix, 8, nil,
@@ -154,10 +146,10 @@ func settings() []Record {
 		},
 		{Setting, SharedTokensKey, 8, nil, "which shared tokens are valid: `on`, `read-only` or `off`"},
 		{Setting, LoopbackKey, 9, nil, "`true` if `loopback-clients=auto` means `avoid`, as in a new cluster"},
-		{Setting, PermissionsKey, Permissions, nil, "the [open defaults](../security.md#after-an-upgrade) that stay"},
+		{Setting, PermissionsKey, 12, nil, "the open defaults that apply after a downgrade to data format 12"},
 		{Setting, "server-key/", 7, nil, "the fingerprints of a server's present and next TLS key, by `HOST:PORT`"},
-		{Setting, ServerSettingsKey, ServerSettings, nil, "the variables that the snapshots of each server need"},
-		{Setting, CAFilesKey, CAFiles, nil, "where the machines of the servers have the cluster's CA"},
+		{Setting, ServerSettingsKey, 12, nil, "the variables that the snapshots of each server need"},
+		{Setting, CAFilesKey, 12, nil, "where the machines of the servers have the cluster's CA"},
 		{Setting, AuthoritiesKey, 12, nil, "the CAs of the site that may renew the pinned keys of servers"},
 		{Setting, ExpectedKey, 12, nil, "what applications may have verified at the source, for the next one"},
 	}
@@ -176,13 +168,7 @@ func incidentSettings() []Record {
 		},
 		{Setting, "interrupted/", 9, nil, "`true` for a replica that a failed promotion may have stopped"},
 		{Setting, HeardKey, 11, nil, "the last sign of life of an idle source that skips the sync of its binlog"},
-		{
-			Setting,
-			SourceValuesKey,
-			SourceValues,
-			nil,
-			"the source's time zone, `sql_mode`, character set and collation",
-		},
+		{Setting, SourceValuesKey, 12, nil, "the source's time zone, `sql_mode`, character set and collation"},
 		{Setting, "stopping/", 9, nil, "the last process of a server that has announced its stop, by name"},
 		{Setting, "crashed/", 8, nil, "the tables without transactions of a former source that has crashed, by name"},
 		{
@@ -206,14 +192,14 @@ func incidentSettings() []Record {
 		{Setting, FilteredKey, 11, nil, "the replicas that have had a replication filter"},
 		{Setting, HiddenKey, 9, nil, "the MariaDB servers whose GTID state hides errant transactions"},
 		{Setting, DifferencesKey, 11, nil, "the pairs of servers whose rows have differed in a comparison"},
-		{Setting, DistrustKey, Distrust, nil, "all reasons why servers may have wrong rows, with their intervals"},
-		{Setting, "ddl-read", Distrust, nil, "how far the leader has looked for DDL that makes tables suspect"},
-		{Setting, LateKey, Late, nil, "the transactions of a MariaDB that have arrived long after their time"},
-		{Setting, LateReadKey, Late, nil, "how far the leaders have looked for such transactions"},
-		{Setting, "copying/", Distrust, nil, "the copy that a managed server is getting, by name"},
+		{Setting, DistrustKey, 12, nil, "all reasons why servers may have wrong rows, with their intervals"},
+		{Setting, "ddl-read", 12, nil, "how far the leader has looked for DDL that makes tables suspect"},
+		{Setting, LateKey, 12, nil, "the transactions of a MariaDB that have arrived long after their time"},
+		{Setting, LateReadKey, 12, nil, "how far the leaders have looked for such transactions"},
+		{Setting, "copying/", 12, nil, "the copy that a managed server is getting, by name"},
 		{Setting, "compared/", 11, nil, "the last comparison of a managed server with the source, by name"},
-		{Setting, CompareTimerKey, CompareTimer, nil, "the last success and the last failure of regular comparisons"},
-		{Setting, LacksKey, Lacks, nil, "the variables, accounts, plugins and events that servers lack of a source"},
+		{Setting, CompareTimerKey, 12, nil, "the last success and the last failure of regular comparisons"},
+		{Setting, LacksKey, 12, nil, "the variables, accounts, plugins and events that servers lack of a source"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{
 			Setting, "histories", Histories,
@@ -225,9 +211,6 @@ func incidentSettings() []Record {
 
 // DistrustKey is the setting with the table of package distrust. The archive has a copy, for backups and restores.
 const DistrustKey = "distrust"
-
-// Distrust is the data format of DistrustKey. Older nodes ignore that key, so it is also written in earlier formats.
-const Distrust = 12
 
 // The prefixes of the keys about a managed server that the table of DistrustKey follows. The server's name comes next.
 const (
@@ -254,12 +237,13 @@ const SeenBackupsKey = "seen-backups"
 // LoopbackKey is the setting that says what loopback-clients=auto does. The archive has a copy, for a recovery.
 const LoopbackKey = "avoid-loopback"
 
+// PermissionsKey is an empty list in a new cluster, and in its archive. Without it, 0.10.0 would verify no source, and
+// admit all networks after a downgrade.
+const PermissionsKey = "permissions"
+
 // UnloggedPasswordsKey is the setting with the accounts whose password is in no binlog. The archive has a copy, for a
 // recovery.
 const UnloggedPasswordsKey = "unlogged-passwords"
-
-// UnloggedPasswords is the data format from which no node writes a password into the binlog of a MariaDB.
-const UnloggedPasswords = 12
 
 // PartialKey is the setting with the marks of partial replicas. The archive has a copy, for backups.
 const PartialKey = "partial"
@@ -281,9 +265,6 @@ const (
 	LateKey     = "late"
 	LateReadKey = "late-read"
 )
-
-// Late is the data format from which the leader writes LateKey and LateReadKey.
-const Late = 12
 
 // DriftsKey is the setting with the servers that have failed a backup test. The archive has a copy, for restores.
 const DriftsKey = "backup-drifts"
@@ -309,7 +290,7 @@ func reports() []Record {
 			"the leader's connection to the source",
 		},
 		{Report, "address", 3, nil, "the address of a node for replicas"},
-		{Report, "ca", CAFiles, nil, "the cluster's CA at a node, and whether it verifies that address"},
+		{Report, "ca", 12, nil, "the cluster's CA at a node, and whether it verifies that address"},
 		{Report, "slots", 3, nil, "the position of the consumer of each slot"},
 		{
 			Report, "reach", 3,
@@ -323,7 +304,6 @@ func reports() []Record {
 		},
 		{Report, "notify", 9, nil, "whether a node can notify, and the findings about itself"},
 		{Report, "newer", 9, nil, "the settings of a node that the previous release lacks, during an upgrade"},
-		{Report, "doors", Permissions, nil, "which of a node's link, archive and port depend on a default"},
 		{Report, "standby", 7, nil, "whether a node has a standby session with the source"},
 		{
 			Report, "archive", 5,
@@ -336,8 +316,8 @@ func reports() []Record {
 				"status.backups.test.catch_up": 10, "status.backups.gone": 10,
 				"status.backups.failed_backups": 10, "status.backups.failures": 10, "status.backups.suspects": 10,
 				"status.backups.drifted": Drifts, "status.backups.settled": Drifts,
-				"status.backups.doubted_backups": Distrust, "status.backups.doubt": Distrust,
-				"status.backups.test.different": Distrust,
+				"status.backups.doubted_backups": 12, "status.backups.doubt": 12,
+				"status.backups.test.different": 12,
 				"status.incomplete":             7, "status.upkeep": 7, "own.retention.long_term": LongTerm,
 				"status.final": 11,
 			},
@@ -387,7 +367,7 @@ func failoverReports() []Record {
 		},
 		{Report, "handover", 6, nil, "why a node has just asked for another leader"},
 		{
-			Report, "voter", 7, map[string]uint16{"forwards": 8, "learner": 8, "loopback": 9, "avoids": 9},
+			Report, "voter", 7, map[string]uint16{"forwards": 8, "learner": 8, "loopback": 9, "closed": 13},
 			"whether a voter can log in at the MySQL servers, and has its hook",
 		},
 	}
@@ -416,7 +396,7 @@ func objects() []Record {
 			map[string]uint16{
 				"complete": 7, "retention": Backups, "retention.long_term": LongTerm, "backup_overdue": 8,
 				"format": 7, "oldest": 7, "ends": 7, "copy": 7, "owner.format": 7, "clock_ahead": 9,
-				"final": 11, "servers": ArchivedServers, "nodes": ArchivedServers,
+				"final": 11, "servers": 12, "nodes": 12,
 			},
 			"what the cluster knows about its binlog beyond the files; also its lease",
 		},
@@ -424,7 +404,7 @@ func objects() []Record {
 			Object, "histories/", 7,
 			map[string]uint16{
 				"retention.long_term": LongTerm, "backup_overdue": 8, "clock_ahead": 9,
-				"final": 11, "servers": ArchivedServers, "nodes": ArchivedServers,
+				"final": 11, "servers": 12, "nodes": 12,
 			},
 			"a lasting copy of the first state with each history or import",
 		},
@@ -434,7 +414,7 @@ func objects() []Record {
 		},
 		{
 			Object, "backups/ID/test", Backups,
-			map[string]uint16{"left_out": 8, "ignored": 8, "cost": 9, "catch_up": 10, "different": Distrust},
+			map[string]uint16{"left_out": 8, "ignored": 8, "cost": 9, "catch_up": 10, "different": 12},
 			"the result of a test of a backup",
 		},
 		{Object, "backups/failed/", 10, nil, "the record of a failed backup"},
@@ -444,7 +424,7 @@ func objects() []Record {
 			Backups,
 			map[string]uint16{
 				"plugins": 8, "keyring": 8, "pages": 8, "doubt": 9, "server.uuid": 10, "server.role": Drifts,
-				"recorded": Distrust,
+				"recorded": 12,
 			},
 			"the manifest of a [backup](backups.md), beside its pieces",
 		},

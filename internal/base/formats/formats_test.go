@@ -97,7 +97,8 @@ Older nodes ignore unknown keys of the settings, and unknown fields of reports a
 
 1. Declare the field in ~internal/base/formats~, with a format that is not released yet.
 2. Add the line that the failing test prints to that format's list in
-   ~test/kit/formattest/recorded~. The list of a released format never changes.
+   ~test/kit/formattest/recorded~. The list of a released format never grows, and loses only a field
+   that neither this release nor the previous one needs.
 3. For a field of a setting, raise ~formats.Newest~ to that format, and describe it in
    ~formats.Versions~. Give the field ~omitempty~, so that only the commands that need it are
    refused.

@@ -12,11 +12,8 @@ const HoldKey = "held-format"
 // Finish is the advice for everything that waits for a newer format.
 const Finish = "finish the upgrade (if it is held, with `kingbus upgrade finish`)"
 
-// Waiting returns what a cluster of a format lacks, although all nodes have this release. Protections come first.
+// Waiting returns what a cluster of a format lacks, although all nodes have this release.
 func Waiting(format uint16) (out []string) {
-	if format < ServerSettings {
-		out = append(out, "the settings of the servers in the archive, for their snapshots")
-	}
 	for _, v := range Variables() {
 		if v.Since > max(format, Oldest) {
 			out = append(out, "the cluster's setting "+v.Key())

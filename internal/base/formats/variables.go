@@ -3,34 +3,18 @@ package formats
 // VariablesKey is the key of the setting that holds the variables.
 const VariablesKey = "variables"
 
-// AfterCrash is the data format from which a failover after a crash without strict semi-sync needs
-// failover-accept-loss=after-crash.
-const AfterCrash = 12
-
 // ServerSettingsKey is the setting with the syncs of each managed server, and with its variables that affect the stored
 // data. The archive has a copy, for snapshots.
 const ServerSettingsKey = "server-settings"
 
-// ServerSettings is the data format of ServerSettingsKey. An older leader would not keep it up to date.
-const ServerSettings = 12
-
 // SourceValuesKey is the setting with those variables of the source that a failover gives to the new one.
 const SourceValuesKey = "source-values"
-
-// SourceValues is the data format of SourceValuesKey. An older leader would not keep it up to date.
-const SourceValues = 12
 
 // LacksKey is the setting with what the servers lack of their source, or of a former one.
 const LacksKey = "lacks"
 
-// Lacks is the data format of LacksKey. An older leader would not keep it up to date.
-const Lacks = 12
-
 // CompareTimerKey is the setting with the outcome of the regular comparisons.
 const CompareTimerKey = "compare-timer"
-
-// CompareTimer is the data format of CompareTimerKey.
-const CompareTimer = 12
 
 // Variable declares a variable of SET GLOBAL. Older nodes log an error for an unknown variable, and
 // ignore its value.
@@ -75,15 +59,15 @@ func Variables() []Variable {
 		{Name: "kingbus_backup_overdue", Since: 8},
 		{
 			Name: "kingbus_failover_accept_loss", Since: 5, IgnoredBy: "0.3.0",
-			Later: map[string]uint16{"after-crash": AfterCrash},
+			Later: map[string]uint16{"after-crash": 12},
 		},
 		{Name: "kingbus_rejoin", Since: 7, Later: map[string]uint16{"rebuild": 8}},
 		{Name: "kingbus_primary_networks", Since: 8},
 		{Name: "kingbus_loopback_clients", Since: 9},
 		{Name: "kingbus_leader_placement", Since: 8},
 		{Name: "kingbus_hidden_statement_tables", Since: 9},
-		{Name: "kingbus_source_tls", Since: Permissions},
-		{Name: "kingbus_archive_unencrypted", Since: Permissions},
+		{Name: "kingbus_source_tls", Since: 12},
+		{Name: "kingbus_archive_unencrypted", Since: 12},
 		{Name: "kingbus_source_syncs", Since: 10},
 		{Name: "kingbus_primary_accept_window", Since: 13},
 	}

@@ -3,9 +3,9 @@ package formats
 // Newest is the newest data format that this kingbus writes.
 const Newest = 13
 
-// Oldest is the oldest data format that this kingbus writes, which is that of 0.9.0. A node reads all older ones, but
-// runs only Raft until its cluster has this format. So only later formats need a check before a feature is used.
-const Oldest = 11
+// Oldest is the oldest data format that this kingbus writes, which is that of 0.10.0. A node reads all older ones,
+// but runs only Raft until its cluster has this format. So only later formats need a check before a feature is used.
+const Oldest = 12
 
 // The data formats that introduced features. Those up to Oldest only describe archives, which older
 // releases may have written, or must refuse.
@@ -18,12 +18,7 @@ const (
 	ArchiveMinimum = 7
 	// LongTerm is for pinned, monthly and yearly backups, which an older leader would remove.
 	LongTerm = 8
-	// Permissions is for the refusal of a link, an archive or a port that is open although no setting says so.
-	Permissions = 12
 )
-
-// PermissionsKey is the setting of package permission. The archive has a copy, for a recovery.
-const PermissionsKey = "permissions"
 
 // Version describes a data format for docs/format/records.md.
 type Version struct {

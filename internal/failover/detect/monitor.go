@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
@@ -253,8 +252,8 @@ func (m *Monitor) Facts() verdict.Facts {
 	last, _ := now.Unattended() // the leader logs the error
 	f := verdict.Facts{
 		Auto: values.Failover == variable.FailoverAuto, Follow: values.Failover == variable.FailoverFollow,
-		AcceptCrash: values.FailoverAfterCrash, OlderFormat: st.Node.Format < formats.AfterCrash,
-		AcceptLoss: values.FailoverAcceptLoss, Linked: linked(link, seen), Stopped: link.Stopped,
+		AcceptCrash: values.FailoverAfterCrash, AcceptLoss: values.FailoverAcceptLoss,
+		Linked: linked(link, seen), Stopped: link.Stopped,
 		Switching: last != nil && last.Fenced(), Managed: managed, MariaDB: st.Executed.IsMaria(),
 		Guarantee: link.Guarantee, Witnessed: seen.Direct, Delay: values.FailoverDelay, Pause: m.pause.pauseLeft(now),
 		Replaced: now.LimitReached(values.FailoverLimit, time.Now()), Limit: values.FailoverLimit,

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/failover/mysqlctl"
@@ -33,8 +32,8 @@ type CAPlan struct {
 
 // PlanCA decides for a managed server. st needs instance.Settings.
 func (f *Fleet) PlanCA(name string, st instance.State) CAPlan {
-	if f.NodeCAs == nil || f.Stream.Status().Node.Format < formats.CAFiles {
-		return CAPlan{Unknown: true, why: "the upgrade is not finished", next: "finish it: see docs/upgrade.md"}
+	if f.NodeCAs == nil {
+		return CAPlan{Unknown: true, why: "the nodes have not reported their CA", next: "check again in some seconds"}
 	}
 	machine := roster.Machine(st.Variables["hostname"], st.Variables["port"])
 	return planCA(f.Now().CAFiles().Of(name, machine), f.NodeCAs())

@@ -9,7 +9,6 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
-	"kingbus/internal/health"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/stream"
@@ -27,8 +26,6 @@ type Fleet struct {
 	Binlog Binlog
 	// BeforeEnd is needed only with kingbus_source_syncs = innodb.
 	BeforeEnd BeforeEnd
-	// Suspected returns what backups have found against the server with a UUID. It must not wait. Optional.
-	Suspected func(uuid string) health.Suspicion
 	// NodeCAs returns the last report of each node by its name, or nil for one that has not reported. Optional.
 	NodeCAs func() map[string]*NodeCA
 	// Filters has the binlog filter that a leader has read from the source. Optional.

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
@@ -65,7 +64,7 @@ func (f *Fleet) KeepValues(ctx context.Context, s mysqlctl.Server, linked func(*
 	if zone := cmp.Or(f.poller.zones.get(s), f.Now().Source.Values(s.UUID)[roster.MachineZone]); zone != "" {
 		values[roster.MachineZone] = zone
 	}
-	if now.Node.Format < formats.SourceValues || maps.Equal(values, f.Now().Source.Values(s.UUID)) {
+	if maps.Equal(values, f.Now().Source.Values(s.UUID)) {
 		return nil
 	}
 	return f.Store.PutIf(ctx, roster.ValuesKey, meta.Encode(roster.SourceValues{UUID: s.UUID, Values: values}), linked)
@@ -89,9 +88,6 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 	c.Records, c.SourceRecords = f.Now().Wrong.Open(l.login.UUID), f.Now().Wrong.Open(mysqlctl.UUIDOf(now.Source))
 	c.Rebuilds = f.Host.Variables().Rejoin == variable.RejoinRebuild
 	c.OwnSyncs = f.Now().Relaxed(l.state.UUID).Own
-	if f.Suspected != nil {
-		c.Suspicion = f.Suspected(l.state.UUID)
-	}
 	if link.Expiring != nil {
 		c.Expiring = link.Expiring(l.login.Address())
 	}

@@ -34,7 +34,7 @@ func lacksOf(all []health.Lack, source string) (own []health.Lack) {
 // change that has failed.
 func (f *Fleet) rememberLacks(ctx context.Context, before *roster.Roster, list []Listed) {
 	next := nextLacks(before.Lacks, list)
-	if slices.Equal(next, before.Lacks) || f.Stream.Status().Node.Format < formats.Lacks {
+	if slices.Equal(next, before.Lacks) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, CheckTime)
@@ -104,7 +104,7 @@ func (f *Fleet) LacksWithEvents(
 		}
 	}
 	var next []health.Lack
-	if len(stopped) > 0 && f.Stream.Status().Node.Format >= formats.Lacks {
+	if len(stopped) > 0 {
 		disabled, known, err := source.DisabledEvents(ctx) // unlike those that an operator has disabled
 		if err != nil || !known {
 			return now.Lacks, err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
@@ -97,11 +96,11 @@ func (b Rebuilds) noteCopying(
 }
 
 // Inherits reports whether the table of reasons has all doubts about a judged donor, so that a copy needs no
-// health.UnverifiedCopy. An older node knows only that finding.
+// health.UnverifiedCopy.
 func (b Rebuilds) Inherits(donor Listed) bool {
 	recorded := []string{health.RowsDiffer, health.MissingTables, health.SuspectTables, health.UnverifiedCopy}
 	other := func(f health.Finding) bool { return !slices.Contains(recorded, f.ID) }
-	return b.fleet.Stream.Status().Node.Format >= formats.Distrust && len(b.fleet.Now().Wrong.Open(donor.UUID)) > 0 &&
+	return len(b.fleet.Now().Wrong.Open(donor.UUID)) > 0 &&
 		!slices.ContainsFunc(donor.Findings.With(health.Doubt), other)
 }
 

@@ -4,16 +4,12 @@ import (
 	"context"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/sysvar"
 )
 
 // noteSettings records the variables that a snapshot of each server lacks. The next survey repeats what fails.
 func (f *Fleet) noteSettings(ctx context.Context, list []Listed) {
 	now, seen := f.Stream.Status(), map[string]map[string]string{}
-	if now.Node.Format < formats.ServerSettings {
-		return
-	}
 	for _, l := range list {
 		if values := sysvar.OfSnapshot(l.state.Variables); l.err == nil && len(values) > 0 {
 			seen[l.state.UUID] = values

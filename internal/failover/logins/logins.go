@@ -30,8 +30,8 @@ type Logins struct {
 	Fleet     *fleet.Fleet
 	Dialer    *dialer.Dialer
 	Route     *lookup.Route
-	// TLS returns the value of source-tls, and whether the cluster has permission.Link.
-	TLS func() (mode variable.SourceTLS, permitted bool)
+	// TLS returns the value of source-tls.
+	TLS func() variable.SourceTLS
 }
 
 // SourceOf returns the node's own settings, overridden by those of the cluster.
@@ -56,22 +56,13 @@ func (l *Logins) SourceOf(s follow.Setting) config.Source {
 
 // modeAt returns the TLS mode of a link to a host.
 func (l *Logins) modeAt(s follow.Setting, host string) wire.TLSMode {
-	mode, permitted := l.TLS()
-	return s.TLSMode(mode.Mode(host, permitted), l.Settings.Source.TLSFiles.CA != "")
-}
-
-// NeedsPermission reports whether a link to a host has another TLS mode with permission.Link than without it.
-func (l *Logins) NeedsPermission(s follow.Setting, host string) bool {
-	mode, _ := l.TLS()
-	hasCA := l.Settings.Source.TLSFiles.CA != ""
-	return s.TLSMode(mode.Mode(host, true), hasCA) != s.TLSMode(mode.Mode(host, false), hasCA)
+	return s.TLSMode(l.TLS().Mode(host), l.Settings.Source.TLSFiles.CA != "")
 }
 
 // Pins reports whether source-tls means pinned for the server at an address, before the options of the source apply.
 func (l *Logins) Pins(address string) bool {
 	host, _, _ := net.SplitHostPort(address) // "" is not on this machine
-	mode, permitted := l.TLS()
-	return mode.Mode(host, permitted) == wire.TLSPinned
+	return l.TLS().Mode(host) == wire.TLSPinned
 }
 
 // SourceAddress returns host:port of the source in the settings. It returns "" if there is none, or

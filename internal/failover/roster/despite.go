@@ -147,14 +147,12 @@ type storedTerms struct {
 	ID      uint64   `json:"id,string"`
 	Despite []string `json:"despite,omitempty"`
 	Stopped bool     `json:"stopped,omitempty"`
-	// Read means that a leader which knows this key has carried out a step. Only 0.9.0 reads it.
-	Read bool `json:"read,omitempty"`
 }
 
 // putTerms adds the terms of the switch to a change of the settings.
 func (s *Switch) putTerms(values Change) {
 	if len(s.Despite) > 0 || s.Stopped {
-		values[TermsKey] = meta.Encode(storedTerms{s.ID, s.Despite, s.Stopped, s.Step != StepCheck})
+		values[TermsKey] = meta.Encode(storedTerms{s.ID, s.Despite, s.Stopped})
 	}
 }
 

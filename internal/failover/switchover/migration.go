@@ -110,7 +110,7 @@ func (m *Commands) migrationWarnings(ctx context.Context, want roster.Switch) []
 	}
 	ctx, cancel := context.WithTimeout(ctx, writesTime)
 	defer cancel()
-	recent, _ := m.RecentDDL(ctx) // the switchover asks again, and a leader before 0.10.0 ignores migrations
+	recent, _ := m.RecentDDL(ctx) // the switchover asks again
 	if recent.Text == "" {
 		return nil
 	}

@@ -142,8 +142,7 @@ type world struct {
 	epoch     uint64       // counts the links
 	file      int          // index of the binlog file that the last link has read
 	rejoin    atomic.Value // kingbus_rejoin
-	// held keeps the previous data format. twoVoters makes one member count as a learner.
-	held      bool
+	// twoVoters makes one member count as a learner.
 	twoVoters atomic.Bool
 	innoDB    atomic.Bool // kingbus_source_syncs
 	// afterCrash is that value of kingbus_failover_accept_loss.

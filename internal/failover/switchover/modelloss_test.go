@@ -42,7 +42,7 @@ func (w *world) replaces(m *machine, sw *roster.Switch) {
 		w.failed("%s is promoted without %s, which a shutdown has confirmed: %+v", m.Name, had.stopped, sw)
 	case lost(had.timedOut) && w.said == verdict.LossNothing:
 		w.failed("%s is promoted without %s, and the verdict said that nothing is lost: %+v", m.Name, had.timedOut, sw)
-	case lost(had.timedOut) && len(known.Bypasses) > 0 && !w.afterCrash.Load() && !w.held:
+	case lost(had.timedOut) && len(known.Bypasses) > 0 && !w.afterCrash.Load():
 		w.failed("%s is promoted without %s, and no setting accepts that: %+v", m.Name, had.timedOut, sw)
 	case lost(had.excepted):
 		w.excepted++

@@ -393,9 +393,6 @@ func (m *member) Status() stream.Status {
 	}
 	st.Node.Format, st.Rewinds = formats.Newest, history.Rewinds(m.settings.Values[history.RewoundKey])
 	st.SourceEnd.File, st.Node.Voter = fileName(m.file), true
-	if m.w.held {
-		st.Node.Format = formats.Oldest
-	}
 	if !m.cut {
 		st.Node.LeaderID = 1
 	}

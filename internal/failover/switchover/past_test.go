@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
+	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/instance"
 	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/instancetest"
@@ -76,12 +77,17 @@ func TestSuspected(t *testing.T) {
 	for _, want := range []string{"db2", "db3"} {
 		runBubble(t, want, func(t *testing.T) {
 			one := startFake(t, "db1", uuidOne)
-			_, r := newCluster(t, one, startFake(t, "db2", uuidTwo), startFake(t, "db3", uuidThree))
-			r.fleet.Suspected = func(uuid string) (s health.Suspicion) {
-				if uuid == uuidTwo || want == "db2" { // then all are suspected
-					s.ID = uuid
+			two, three := startFake(t, "db2", uuidTwo), startFake(t, "db3", uuidThree)
+			_, r := newCluster(t, one, two, three)
+			suspected := []mysqlctl.Server{two.Server}
+			if want == "db2" {
+				suspected = append(suspected, three.Server)
+			}
+			for _, s := range suspected {
+				x := distrust.Record{Reason: distrust.Corrupt, Origin: s.Name, Scope: distrust.AllTables}
+				if err := r.fleet.Store.Suspect(t.Context(), s, x); err != nil {
+					t.Fatal(err)
 				}
-				return s
 			}
 			shown := r.parts().Survey(t.Context(), one.Server).Candidate
 			name, err := r.parts().Choose(t.Context(), roster.Switch{}, one.Server, nil)

@@ -33,7 +33,7 @@ var reasonUses = []string{
 	"compare ends it", // a comparison that finds all tables equal ends the record
 }
 
-// reasonCase gives db2 a reason. The reasons that version 0.9.0 knows are stored as that version does it.
+// reasonCase gives db2 a reason. A reason with a key of its own is stored only there, as before data format 12.
 type reasonCase struct {
 	cells string
 	begin beginReason

@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/logins"
 	"kingbus/internal/failover/trust"
@@ -72,15 +71,6 @@ const SameVersion = "install the version of the other nodes on this node"
 
 // Run runs one Puller after another until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
-	// Whether a node has permissions becomes known with the identity, which is no change of the settings.
-	for !k.Stream.HasIdentity() {
-		if !notify.Pause(ctx, identityEvery) {
-			return nil
-		}
-	}
-	if f := k.Following.Load(); k.modeChanged(f) {
-		k.Begin(f.Setting)
-	}
 	revision := uint64(0) // the setting may have changed since Begin
 	for {
 		f := k.Following.Load()
@@ -96,10 +86,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// identityEvery is how often a new node looks whether it knows its cluster. No node can follow the source earlier.
-const identityEvery = 20 * time.Millisecond
-
-// modeChanged reports whether source-tls or a permission has changed the TLS mode since f began.
+// modeChanged reports whether source-tls has changed the TLS mode since f began.
 func (k *Keeper) modeChanged(f *logins.Following) bool {
 	return f.Configured() && k.Logins.SourceOf(f.Setting).TLS != f.Source.TLS
 }

@@ -14,8 +14,8 @@ import (
 )
 
 // Some reasons have a key of their own in the settings. It has the state of their detection and of a rebuild, and
-// nodes and backup machines of version 0.9.0 know only these keys. So the table follows them: what a key has is an open
-// record, and what it has lost is an ended one, whichever version has made the change.
+// data before format 12 has only these keys. 0.10.0 reads and writes them, too. So the table follows them: what a key
+// has is an open record, and what it has lost is an ended one.
 
 // Settings are the values of a cluster's settings, or the part of them that the archive has.
 type Settings = map[string]json.RawMessage

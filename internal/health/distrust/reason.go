@@ -5,7 +5,7 @@
 // give a doubt to a backup or a snapshot: see Table.Doubting.
 //
 // The settings of the cluster store the table, and the archive has a copy. Some reasons also have a key of their own,
-// which version 0.9.0 reads and changes. That key decides whether such a record is open: see keys.go.
+// which decides whether such a record is open: see keys.go.
 package distrust
 
 import (

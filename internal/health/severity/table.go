@@ -42,9 +42,6 @@ var clusterRows = []Row{
 	{"upgrade_held", Info, beats, "the upgrade is held, so some new protections are off"},
 	{"rotation_unfinished", Info, beats, "servers may still accept an old password of kingbus"},
 	{"passwords_in_binlog", Warning, beats, "readers of the binlog may know the passwords of kingbus; rotate them"},
-	{"unverified_link", Info, beats, "kingbus does not verify the MySQL servers, as before the upgrade"},
-	{"plain_archive", Info, beats, "the archive has no key, although no setting asks for that"},
-	{"open_port", Info, beats, "the port for applications admits all networks, as before the upgrade"},
 	{"node_not_encrypted", Info, beats, "a node stores rows as plain text that are encrypted elsewhere"},
 	{"archive_not_encrypted", Info, beats, "the archive has rows as plain text that are encrypted elsewhere"},
 	{"derived_password", Info, beats, "a copy of a node's settings would give access to the servers"},
@@ -85,7 +82,6 @@ var clusterRows = []Row{
 	// Nobody can close a gap. If no backup follows it, backup_unusable stops the heartbeat.
 	{"archive_gaps", Critical, beats, "the archive lacks binlog files, so their time cannot be restored"},
 	{"archive_locked", Info, beats, "no node has the key for some files of the archive"},
-	{"archive_lacks_keys", Info, beats, "backups cannot verify the servers until the upgrade is finished"},
 	{"no_backup", Info, beats, "the archive has no backup"},
 	{"backups_gone", Critical, stops, "all backups have vanished from the archive"},
 	{"backup_unusable", Critical, stops, "no backup can be restored up to the present"},

@@ -42,23 +42,16 @@ func (f Facts) forced() string { return "`kingbus failover --force" + f.DespiteF
 
 // replacesAfterCrash reports whether a crash allows an automatic failover, although the source is not known to wait
 // for kingbus.
-//
-// Until the data format rises, nobody can set after-crash, and an older leader would fail over anyway. So the older
-// rule holds for as long.
 func (f Facts) replacesAfterCrash() bool {
-	return f.AcceptCrash || f.OlderFormat || f.Guarantee == nil && f.PromotedStrict
+	return f.AcceptCrash || f.Guarantee == nil && f.PromotedStrict
 }
 
 // bypassNext returns the next step for a source that can confirm commits without kingbus. It never advises
 // Facts.AcceptLoss, which also allows a split brain.
 func bypassNext(f Facts) string {
 	const change = "change that at the source"
-	switch {
-	case f.AcceptCrash:
+	if f.AcceptCrash {
 		return change
-	case f.OlderFormat:
-		return change + ". Once the upgrade of kingbus is complete, even a failover after a crash needs the " +
-			"setting failover-accept-loss=after-crash"
 	}
 	return change + ", or accept a loss after a crash with `kingbus config set failover-accept-loss=after-crash`"
 }

@@ -43,18 +43,16 @@ func TestUnacceptedLoss(t *testing.T) {
 	}
 }
 
-// TestAdviceForBypass: the advice names after-crash only if that can be set and helps, and never true.
+// TestAdviceForBypass: the advice names after-crash only if that helps, and never true.
 func TestAdviceForBypass(t *testing.T) {
 	for want, f := range map[string]Facts{
 		"`kingbus config set failover-accept-loss=after-crash`": {Witnessed: true},
-		"Once the upgrade of kingbus is complete":               {Witnessed: true, OlderFormat: true},
 		"change that at the source":                             {Witnessed: true, AcceptCrash: true},
 	} {
 		f.Auto, f.Managed, f.Linked, f.Guarantee = true, true, true, &Guarantee{Bypasses: []string{"off"}}
 		next := Of(f).Failover.Next
-		settable := !f.OlderFormat && !f.AcceptCrash
 		if !strings.Contains(next, want) || strings.Contains(next, "=true") ||
-			strings.Contains(next, "config set") != settable {
+			strings.Contains(next, "config set") == f.AcceptCrash {
 			t.Errorf("got %q, want %q", next, want)
 		}
 	}

@@ -17,8 +17,6 @@ type Facts struct {
 	// Auto and Follow are set for these values of kingbus_failover. AcceptLoss is
 	// kingbus_failover_accept_loss = ON, and AcceptCrash its value after-crash.
 	Auto, Follow, AcceptLoss, AcceptCrash bool
-	// OlderFormat means that the data format of the cluster does not have that value yet.
-	OlderFormat bool
 	// PromotedStrict means that kingbus has promoted the source with strict semi-sync. It counts only until the
 	// Guarantee is known.
 	PromotedStrict bool

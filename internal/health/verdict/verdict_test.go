@@ -26,7 +26,6 @@ func TestOf(t *testing.T) {
 	}
 	accept := func(f *Facts) { f.AcceptLoss = true }
 	afterCrash := func(f *Facts) { f.AcceptCrash = true }
-	held := func(f *Facts) { f.OlderFormat = true }
 	answers := func(f *Facts) { f.AnswersAt = "db1:3306" }
 	unseen := func(f *Facts) { f.Guarantee = nil }
 	promoting := func(f *Facts) { f.Switching, f.Promoting = true, true }
@@ -71,8 +70,6 @@ func TestOf(t *testing.T) {
 		"after-crash, crash":    {changes{timeout, afterCrash, lost(EndCrash)}, "blocked possible ready"},
 		"after-crash, silent":   {changes{timeout, afterCrash, lost(EndUnknown)}, "unknown possible blocked"},
 		"after-crash, shutdown": {changes{afterCrash, lost(EndShutdown)}, "blocked possible blocked"},
-		"held upgrade":          {changes{timeout, held}, "free possible after_crash"},
-		"held upgrade, crash":   {changes{timeout, held, lost(EndCrash)}, "blocked possible ready"},
 		"suspect":               {changes{func(f *Facts) { f.Suspect = []string{"r1"} }}, "free unknown ready"},
 		"timeout, a proxy":      {changes{timeout, func(f *Facts) { f.Witnessed = false }}, "free possible blocked"},
 		"timeout, silent":       {changes{timeout, lost(EndUnknown)}, "unknown possible blocked"},

@@ -18,7 +18,6 @@ import (
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive"
-	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/internal/storage/archive/upload"
 	"kingbus/internal/storage/catalogue"
@@ -50,8 +49,7 @@ type Archiver struct {
 	archives meta.Section[*Report]
 	// archiveSent is the last report about the archive, or nil if this node has none.
 	archiveSent   atomic.Pointer[Report]
-	archiveAccess atomic.Pointer[datedAccess]     // see watchAccess
-	lastBackups   atomic.Pointer[backups.Summary] // see rememberBackups
+	archiveAccess atomic.Pointer[datedAccess] // see watchAccess
 }
 
 // New returns an Archiver.
@@ -69,8 +67,6 @@ type Progress struct {
 	CurrentUntil func(time.Time) time.Time
 	Left         func() bool
 	Servers      func() []archive.Server
-	Protecting   func() uint16
-	AllowsPlain  func() bool
 }
 
 // Prepare creates the uploader if there is an archive, and begins the exchange of reports.
@@ -97,8 +93,7 @@ func (a *Archiver) prepareUploads(p Progress) {
 		Servers:      p.Servers,
 		Addresses:    a.Stream.Cluster().Addresses,
 		Peers:        a.Peers,
-		Protecting:   p.Protecting,
-		AllowsPlain:  p.AllowsPlain,
+		AllowsPlain:  func() bool { return a.Variables.Values().ArchiveUnencrypted },
 		Nodes:        enroll.Archived(a.Settings),
 		Log:          a.Log.With("part", "archive"),
 	})
@@ -106,7 +101,6 @@ func (a *Archiver) prepareUploads(p Progress) {
 	a.archives.Watch(func(_ string, r *Report) {
 		if r != nil && r.Status != nil && r.URL == store.Redacted(a.Settings.Archive.URL) {
 			a.uploader.Learn(*r.Status)
-			a.rememberBackups(r)
 		}
 	})
 }
@@ -114,9 +108,7 @@ func (a *Archiver) prepareUploads(p Progress) {
 // Refresh updates the report of this node. With many files in the archive, that takes some time, and the
 // goroutine that sends reports also sends Raft messages.
 func (a *Archiver) Refresh(context.Context) {
-	r := a.ownArchive()
-	a.rememberBackups(r)
-	a.archiveSent.Store(r)
+	a.archiveSent.Store(a.ownArchive())
 }
 
 // Run archives the binlog while this node leads, until ctx ends. It needs an Archive.

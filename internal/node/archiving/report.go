@@ -9,7 +9,6 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
-	"kingbus/internal/health"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/archive/backups"
@@ -145,26 +144,6 @@ func (a *Archiver) BackupSummary() *backups.Summary {
 		return st.Backups
 	}
 	return nil
-}
-
-// rememberBackups keeps what a leader has reported about the backups. The leader can be lost together with the
-// source, and the failover must still know which servers are suspected.
-func (a *Archiver) rememberBackups(r *Report) {
-	if r != nil && r.Status != nil && r.Status.Backups != nil {
-		a.lastBackups.Store(r.Status.Backups)
-	}
-}
-
-// Suspicion implements fleet.Fleet.Suspected.
-func (a *Archiver) Suspicion(uuid string) health.Suspicion {
-	if last := a.lastBackups.Load(); last != nil {
-		for _, f := range last.Suspects {
-			if f.UUID == uuid {
-				return health.Suspicion{ID: f.ID, From: f.Server, Time: f.Time}
-			}
-		}
-	}
-	return health.Suspicion{}
 }
 
 // CheckLeader returns why the archive would suffer if a voter became the leader, or nil.

@@ -84,7 +84,7 @@ func (r Recorder) Run(ctx context.Context) error {
 }
 
 func (r Recorder) applies() bool {
-	return binlog.IsMariaDB(r.Binlog.SourceVersion()) && r.Binlog.Cluster().Status().Format >= formats.Late
+	return binlog.IsMariaDB(r.Binlog.SourceVersion())
 }
 
 // term is the work of one leader.

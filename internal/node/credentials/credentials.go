@@ -70,9 +70,8 @@ func (c *Keeper) Rotate(ctx context.Context, password string) error {
 // TryTLS returns an error if the link can log in now, and could not with another value of source-tls. So a value that
 // may repair a link is never refused.
 func (c *Keeper) TryTLS(ctx context.Context, mode variable.SourceTLS) error {
-	_, permitted := c.Logins.TLS()
 	next := *c.Logins
-	next.TLS = func() (variable.SourceTLS, bool) { return mode, permitted }
+	next.TLS = func() variable.SourceTLS { return mode }
 	setting, _, err := c.Follow.Setting()
 	now, then := c.Logins.SourceOf(setting), next.SourceOf(setting)
 	if err != nil || now.Host == "" || now.TLS == then.TLS {

@@ -21,13 +21,9 @@ func (c *Keeper) Exposure() password.Exposure {
 		return password.Exposure{}
 	}
 	return password.Exposure{
-		Users: password.UnloggedOf(now).Logged(c.accounts(now)), Early: !c.recordsUnlogged(),
+		Users:  password.UnloggedOf(now).Logged(c.accounts(now)),
 		ByHand: !source.AtLeast(10, 4, 0),
 	}
-}
-
-func (c *Keeper) recordsUnlogged() bool {
-	return c.Stream.Cluster().Status().Format >= formats.UnloggedPasswords
 }
 
 // accounts returns the users that kingbus may have created at the servers. Only a rotation can find out whether
@@ -51,7 +47,7 @@ func (c *Keeper) accounts(now meta.Settings) []string {
 
 // changedByHand ends the exposure after a new password of the link, if the source allows no other rotation.
 func (c *Keeper) changedByHand(ctx context.Context) error {
-	if e := c.Exposure(); len(e.Users) == 0 || e.Early || !e.ByHand {
+	if e := c.Exposure(); len(e.Users) == 0 || !e.ByHand {
 		return nil
 	}
 	return meta.Decide(ctx, c.Stream, func(meta.Settings) (map[string]json.RawMessage, error) {

@@ -72,7 +72,7 @@ func (c *Keeper) Rotating() []string { return password.Unfinished(c.Stream.Setti
 func (c *Keeper) AdvanceRotation(ctx context.Context, q password.RotationStage) error {
 	return meta.Decide(ctx, c.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		values, err := password.Advance(now, q)
-		if err == nil && c.recordsUnlogged() {
+		if err == nil {
 			values[formats.UnloggedPasswordsKey] = meta.Encode(password.AdvanceUnlogged(now, q, c.accounts(now)))
 		}
 		if err != nil || q.Stage != password.Use {

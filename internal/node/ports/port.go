@@ -25,7 +25,6 @@ import (
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/config"
-	"kingbus/internal/settings/permission"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/stream"
 )
@@ -57,7 +56,6 @@ type Config struct {
 	Admission    *Admission
 	Applications *Applications
 	Networks     *Networks
-	Permissions  *permission.Store
 	Route        *lookup.Route
 	Requests     *meta.Requests
 	Reports      *meta.Reports
@@ -120,8 +118,7 @@ func (p *Port) Exposed() bool {
 // closed reports whether the port admits nobody, because primary-networks is missing. A node that does not know its
 // cluster yet has no source either, and tells its clients to try another node.
 func (p *Port) closed() bool {
-	return len(*p.Networks.list.Load()) == 0 && p.Exposed() && p.Stream.HasIdentity() &&
-		!p.Permissions.Allows(permission.Port)
+	return len(*p.Networks.list.Load()) == 0 && p.Exposed() && p.Stream.HasIdentity()
 }
 
 // allows implements primaryproxy.Config.Allowed.

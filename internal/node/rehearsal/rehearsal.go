@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"kingbus/internal/admin/check"
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
@@ -54,8 +53,6 @@ type Report struct {
 	// results answer.
 	Asks     int64            `json:"asks,omitempty"`
 	Answered map[string]int64 `json:"answered,omitempty"`
-	// Avoids means that only the setting loopback-clients keeps Loopback empty.
-	Avoids bool `json:"avoids,omitempty"`
 }
 
 // loginInputs are the settings on which a login depends. Other inputs get a new trial at once.
@@ -116,6 +113,8 @@ type Config struct {
 	Reports   *meta.Reports
 	// AvoidsLoopback is lookup.Route.Avoid.
 	AvoidsLoopback func() bool
+	// PortClosed returns check.Voter.Closed. Only Run calls it.
+	PortClosed func() bool
 }
 
 // Rehearsal tries the logins and looks for the hook.
@@ -201,11 +200,9 @@ func (r *Rehearsal) round(ctx context.Context) {
 	for _, t := range trials {
 		next.Logins = append(next.Logins, t.Login)
 	}
-	local := r.loopbackServers(next.Logins)
-	if r.Variables.AvoidsLoopback() {
-		next.Avoids = len(local) > 0
-	} else if !r.AvoidsLoopback() {
-		next.Loopback = local
+	next.Closed = r.PortClosed()
+	if !r.Variables.AvoidsLoopback() && !r.AvoidsLoopback() {
+		next.Loopback = r.loopbackServers(next.Logins)
 	}
 	r.report.Store(next)
 	if !slices.Equal(next.Logins, last.Logins) || !maps.Equal(next.Answered, last.Answered) {
@@ -385,19 +382,6 @@ func (r *Rehearsal) loopbackServers(tried []check.Login) (addresses []string) {
 	}
 	slices.Sort(addresses)
 	return slices.Compact(addresses)
-}
-
-// Protecting implements upload.Config.Protecting. Each new cluster avoids loopback, but only some have a need for it.
-func (r *Rehearsal) Protecting() uint16 {
-	avoids := r.report.Load().Avoids
-	for _, other := range r.section.All() {
-		avoids = avoids || other.Avoids
-	}
-	if !avoids {
-		return 0
-	}
-	record, _ := formats.Find(formats.Setting, formats.LoopbackKey)
-	return record.Since
 }
 
 // LoginFails reports whether the source was unreachable for the last login of the link, or has blocked it.

@@ -23,8 +23,8 @@ import (
 
 var (
 	// ErrOldMember is the failure of a node whose group has a running member that cannot reach the floor.
-	ErrOldMember = errors.New("this kingbus runs only beside 0.9.0 or later: install 0.9.0 on this node, upgrade " +
-		"the others to 0.9.0, and run `kingbus upgrade finish`. Or stop all nodes, and upgrade them at once")
+	ErrOldMember = errors.New("this kingbus runs only beside 0.10.0 or later: install 0.10.0 on this node, upgrade " +
+		"the others to 0.10.0, and run `kingbus upgrade finish`. Or stop all nodes, and upgrade them at once")
 	// ErrBelowFloor is returned for a proposal while the group has a format that this node does not write.
 	ErrBelowFloor = errors.New("the cluster still has a data format that this kingbus does not write")
 )

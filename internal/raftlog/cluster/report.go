@@ -13,7 +13,7 @@ import (
 type report struct {
 	Name      string `json:"name"`
 	Address   string `json:"address"`
-	MinFormat uint16 `json:"min_format,omitempty"` // 0.9.0 has none, and writes all formats
+	MinFormat uint16 `json:"min_format,omitempty"` // 0 for a node that writes all formats
 	MaxFormat uint16 `json:"max_format"`           // see nextFormat
 	Leader    uint64 `json:"leader,string"`        // the leader that the node knows; 0 if it knows none
 	First     uint64 `json:"first"`

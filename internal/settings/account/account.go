@@ -228,16 +228,14 @@ func (a Account) Encode() json.RawMessage {
 }
 
 // ReadsPrefix is the prefix of the settings with the privileges in Reads. Each account has such a
-// setting of its own. Nodes of an older version do not know these privileges, and would refuse the
-// whole account.
+// setting of its own, because that is how stored data has them, and how 0.10.0 writes them.
 const ReadsPrefix = "reads/"
 
 // ReadsKey returns the key of an account's privileges in Reads.
 func ReadsKey(user, host string) string { return ReadsPrefix + user + "@" + host }
 
-// storedReads is the value of a setting with the privileges in Reads. A node of an older version
-// deletes only the account. So the ID prevents that a later account with the same name gets the
-// privileges.
+// storedReads is the value of a setting with the privileges in Reads. In old data, it can have outlived its
+// account. So the ID prevents that a later account with the same name gets the privileges.
 type storedReads struct {
 	ID         uint64   `json:"id,string"`
 	Privileges []string `json:"privileges"`

@@ -23,7 +23,7 @@ func archiveSettings() []Setting {
 		{
 			Key: "archive-recipient", Value: "KEY,…",
 			Help: "public keys (age1…) for which the archive is encrypted; if not given, those that belong to " +
-				"--archive-identity-file. A new archive needs one of the two, or --archive-unencrypted",
+				"--archive-identity-file. The archive needs one of the two, or --archive-unencrypted",
 			set: text(func(c *Config) *string { return &c.Archive.Recipients }),
 		},
 		{

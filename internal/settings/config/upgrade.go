@@ -9,12 +9,6 @@ import (
 	"kingbus/internal/base/input"
 )
 
-// wayBack is the data format of 0.9.0, the oldest release to which a cluster can return.
-const wayBack = 11
-
-// sourceTLS is a setting of the nodes that is much older than its variable.
-const sourceTLS = "source-tls"
-
 // novelty is something in a node's settings with which the releases before a data format do not start.
 type novelty struct {
 	since uint16
@@ -37,10 +31,8 @@ func (c *Config) readUpgrade(environ []string) error {
 	for i, s := range Settings() {
 		switch origin, since := c.given[i].Origin, Since(s.Key); {
 		case origin == OriginDefault:
-		case valueSince(s.Key, c.texts[s.Key]) > wayBack:
+		case valueSince(s.Key, c.texts[s.Key]) > formats.Oldest:
 			add(valueSince(s.Key, c.texts[s.Key]), "the value of "+s.Key+" ("+origin+")")
-		case s.Key == sourceTLS && !c.Variables.SourceTLS.Named():
-			add(formats.Permissions, "the value auto of "+s.Key+" ("+origin+")")
 		case since > 0:
 			add(since, s.Key+" ("+origin+")")
 		}
@@ -58,10 +50,10 @@ func (c *Config) readUpgrade(environ []string) error {
 	return nil
 }
 
-// Since returns the data format of the first release that has a setting, or 0 if 0.9.0 has it.
+// Since returns the data format of the first release that has a setting, or 0 if formats.Oldest has it.
 func Since(key string) uint16 {
 	for _, v := range formats.Variables() {
-		if v.Key() == key && v.Since > wayBack && key != sourceTLS {
+		if v.Key() == key && v.Since > formats.Oldest {
 			return v.Since
 		}
 	}

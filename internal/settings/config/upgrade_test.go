@@ -14,24 +14,21 @@ func TestHoldFormat(t *testing.T) {
 	}
 }
 
-// TestNewer: the list names what 0.9.0 refuses, with its origin.
+// TestNewer: the list names what 0.10.0 refuses, with its origin.
 func TestNewer(t *testing.T) {
 	for setting, want := range map[string]string{
-		"loopback-clients=auto":            "",
-		"failover-accept-loss=true":        "",
-		"failover-accept-loss=after-crash": "the value of failover-accept-loss (--failover-accept-loss)",
-		"source-tls=pinned":                "",
-		"source-tls=VERIFY_CA":             "",
-		"source-tls=auto":                  "the value auto of source-tls (--source-tls)",
-		"archive-unencrypted=true":         "archive-unencrypted (--archive-unencrypted)",
+		"failover-accept-loss=after-crash": "",
+		"source-tls=auto":                  "",
+		"archive-unencrypted=true":         "",
+		"primary-accept-window=true":       "primary-accept-window (--primary-accept-window)",
 	} {
 		key, value, _ := strings.Cut(setting, "=")
 		c, err := Load(Input{Flags: map[string]string{key: value}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(c.Newer(11), ", "); got != want || c.Newer(12) != nil {
-			t.Errorf("%s: got %q and %q, want %q and nothing", setting, got, c.Newer(12), want)
+		if got := strings.Join(c.Newer(12), ", "); got != want || c.Newer(13) != nil {
+			t.Errorf("%s: got %q and %q, want %q and nothing", setting, got, c.Newer(13), want)
 		}
 	}
 }

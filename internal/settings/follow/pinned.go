@@ -16,8 +16,7 @@ import (
 )
 
 // PinnedKey is the key under which the cluster's settings store the fingerprint of the source's
-// public key. The fingerprint is a separate setting, so that older nodes continue to work when it
-// changes.
+// public key. It is a separate setting, because that is how stored data has it, and how 0.10.0 writes it.
 const PinnedKey = "source-public-key"
 
 // KeysPrefix begins the key of the setting with the Keys of an address.
@@ -25,8 +24,7 @@ const KeysPrefix = "server-key/"
 
 // Keys are the fingerprints of the public keys that a server may show.
 type Keys struct {
-	// Key is stored only for a managed server. For the source, PinnedKey overrides it, because older nodes
-	// know only that setting.
+	// Key is stored only for a managed server. For the source, PinnedKey overrides it.
 	Key string `json:"present,omitempty"`
 	// Next replaces Key when the server first shows it.
 	Next string `json:"next,omitempty"`

@@ -8,7 +8,7 @@ import (
 	"kingbus/internal/raftlog/meta"
 )
 
-// Before formats.UnloggedPasswords, kingbus wrote passwords into the binlog of a MariaDB. So a password counts as
+// Before data format 12, kingbus wrote passwords into the binlog of a MariaDB. So a password counts as
 // logged, unless the cluster knows better: it began with that format, or a whole rotation ran with it.
 
 // Unlogged is the value of formats.UnloggedPasswordsKey. It has no secret.
@@ -72,8 +72,6 @@ func AdvanceUnlogged(now meta.Settings, q RotationStage, users []string) Unlogge
 type Exposure struct {
 	// Users are the accounts that still need a rotation.
 	Users []string
-	// Early means that no rotation counts yet, because the cluster has an older data format.
-	Early bool
 	// ByHand means that the source is too old for `kingbus server rotate-password`.
 	ByHand bool
 }

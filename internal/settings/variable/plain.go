@@ -19,13 +19,13 @@ type SourceTLS string
 // Named reports whether the operator has chosen a mode.
 func (t SourceTLS) Named() bool { return t != "" && t != TLSAuto }
 
-// Mode returns the mode for the server on a host. permitted means that the cluster has permission.Link.
-func (t SourceTLS) Mode(host string, permitted bool) wire.TLSMode {
+// Mode returns the mode for the server on a host.
+func (t SourceTLS) Mode(host string) wire.TLSMode {
 	switch {
 	case t.Named():
 		mode, _ := wire.ParseTLSMode(string(t)) // the definition has checked it
 		return mode
-	case permitted || IsLoopback(host):
+	case IsLoopback(host):
 		return wire.TLSPreferred
 	}
 	return wire.TLSPinned
@@ -46,7 +46,7 @@ func plainText() []Definition {
 					"three detect a server that impersonates the source. \"pinned\" needs no CA certificate: the " +
 					"cluster remembers the public key of the first certificate, and refuses another one until " +
 					"`kingbus source change --accept-key` accepts it. \"preferred\" uses TLS if the source supports " +
-					"it. \"auto\" is pinned, or preferred on loopback and in an upgraded cluster that relies on it",
+					"it. \"auto\" is pinned, or preferred on loopback",
 				Set: func(v *Values, text string) error {
 					if input.Word(text) == TLSAuto {
 						v.SourceTLS = TLSAuto
@@ -67,7 +67,7 @@ func plainText() []Definition {
 			Name: "kingbus_archive_unencrypted",
 			Setting: Setting{
 				Key: "archive-unencrypted", Default: "false", Before: "archive-compression",
-				Help: "allow a new archive without a key, in which everybody with access can read all rows. It " +
+				Help: "allow an archive without a key, in which everybody with access can read all rows. It " +
 					"lacks the settings of the cluster, which have passwords",
 			},
 		}, func(v *Values) *bool { return &v.ArchiveUnencrypted }),

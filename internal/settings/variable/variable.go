@@ -97,7 +97,7 @@ type Definition struct {
 	check func(sql.Value) (sql.Value, error)
 	get   func(Values) sql.Value
 	set   func(*Values, sql.Value)
-	// wasBool means that older nodes know only ON and OFF, and read them as booleans.
+	// wasBool means that ON and OFF are stored as booleans, as in old data, and by 0.10.0.
 	wasBool bool
 }
 

@@ -12,8 +12,7 @@ import (
 
 // ClusterCA is the CA with which managed replicas verify the nodes.
 type ClusterCA struct {
-	// PEM is its certificate, and Key the fingerprint of its key. Both are "" if the node has no CA, and until an
-	// upgrade is finished.
+	// PEM is its certificate, and Key the fingerprint of its key. Both are "" if the node has no CA.
 	PEM string `json:"pem,omitempty"`
 	Key string `json:"key,omitempty"`
 	// Files are its copies on the machines of the servers.

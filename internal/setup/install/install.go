@@ -69,7 +69,7 @@ type Cluster interface {
 	Switching(ctx context.Context) (bool, error)
 	// AnnounceKey lets the cluster accept the next key of a managed server, or with "" that of the source.
 	AnnounceKey(ctx context.Context, name, fingerprint string) error
-	// CA returns the zero value if the node is too old for it.
+	// CA returns the zero value if the cluster has no CA of its own.
 	CA(ctx context.Context) (ClusterCA, error)
 	PutCAFile(ctx context.Context, f roster.CAFile) error
 	Pins(ctx context.Context) (Pins, error)

@@ -14,8 +14,7 @@ import (
 
 // Pins are the keys that a cluster has pinned, by address, and the CAs that may renew them.
 type Pins struct {
-	Keys map[string]follow.Keys
-	// Authorities is nil if the node is too old for them.
+	Keys        map[string]follow.Keys
 	Authorities follow.Authorities
 }
 
@@ -98,8 +97,6 @@ func (p *plan) planSiteCertificate() {
 		p.warn(pinned, "ssl_ca does not verify it: "+err.Error())
 	case address != "" && !a.Verifies(address, slices.Concat(s.chain, s.cas)):
 		p.warn(pinned, "it lacks the host of "+address)
-	case s.pins.Authorities == nil:
-		p.warn(pinned, "the node is too old to store its CA")
 	case !slices.ContainsFunc(s.pins.Authorities, stored):
 		s.store, p.out.Actions = a, append(p.out.Actions, storeCAAction)
 	}

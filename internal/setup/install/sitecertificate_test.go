@@ -34,7 +34,6 @@ func TestSiteCertificate(t *testing.T) {
 		"before a renewal":   {own, issuing, before.Key(), record(before), false, true, ""},
 		"another ssl_ca":     {own, nobody, before.Key(), none, true, false, "does not verify"},
 		"another name":       {issuing.Server(t, "r1"), issuing, before.Key(), none, true, false, "lacks the host"},
-		"an older node":      {own, issuing, own.Key(), nil, false, false, "too old"},
 		"generated":          {generated.Server(t, "db1"), generated, before.Key(), none, false, false, ""},
 		"self-signed":        {other, other, before.Key(), none, false, false, ""},
 	} {

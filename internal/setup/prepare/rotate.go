@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
@@ -241,13 +240,10 @@ func (r *rotation) thirdPassword() error {
 }
 
 func (r *rotation) stage(name string) password.RotationStage {
-	q := password.RotationStage{
+	return password.RotationStage{
 		Stage: name, User: r.login.User, Password: r.login.Password, Replaces: r.unfinished, Servers: r.managing,
+		Unlogged: true, Reused: r.reused, Absent: r.absent,
 	}
-	if r.view.Format >= formats.UnloggedPasswords { // an older node would refuse these fields
-		q.Unlogged, q.Reused, q.Absent = true, r.reused, r.absent
-	}
-	return q
 }
 
 func (r *rotation) planStage(name, what string) {

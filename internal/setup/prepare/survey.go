@@ -115,8 +115,7 @@ type View struct {
 	// SkipsBinlogSync means that the leader has set sync_binlog = 0 at the source. MaySkip means that the setting
 	// source-syncs lets it do so.
 	SkipsBinlogSync, MaySkip bool
-	// Format is the data format of the cluster. LeavesAlone means failover=follow.
-	Format      uint16
+	// LeavesAlone means failover=follow.
 	LeavesAlone bool
 }
 

@@ -23,6 +23,22 @@ func (a *Archive) Require(ctx context.Context, format uint16) error {
 	return a.putMark(ctx, minimumObject(format), format)
 }
 
+// RaiseMinimum is Require for the leader that writes as w. It sends no request if the last look at cluster/ has shown
+// that minimum or a higher one, so a lost mark is stored again after the next audit.
+func (a *Archive) RaiseMinimum(ctx context.Context, w Writer, format uint16) error {
+	if a.minimum.Load() >= int64(format) {
+		return nil
+	}
+	if err := a.fence(ctx, w.Generation); err != nil { // a replaced cluster must not lock out its successor
+		return err
+	}
+	if err := a.Require(ctx, format); err != nil {
+		return err
+	}
+	a.minimum.Store(int64(format))
+	return nil
+}
+
 // MarkBackups requires the format of backups, and records outside of backups/ that the archive has some.
 func (a *Archive) MarkBackups(ctx context.Context) error {
 	if err := a.Require(ctx, formats.Backups); err != nil {

@@ -34,7 +34,7 @@ func (r *Audit) compare(l listing) error {
 		r.End = binlog.Position{File: l.files[n-1].Name, Pos: l.files[n-1].Size}
 	}
 	if r.State.Copy != "" && !l.minimum {
-		r.lack(LacksOther, "cluster", "the object %s is missing", minimumObject(formats.ArchiveMinimum))
+		r.lack(LacksOther, "cluster", "the object in %s with the minimum format is missing", clusterFolder)
 	}
 	r.findCold(l)
 	r.compareOldest(l)

@@ -91,7 +91,7 @@ func (w *StateWriter) keepHistories(ctx context.Context, s *State) error {
 	if s.Copy == w.copied {
 		return nil
 	}
-	if err := w.Archive.Require(ctx, formats.ArchiveMinimum); err != nil {
+	if err := w.Archive.RaiseMinimum(ctx, w.Writer, formats.ArchiveMinimum); err != nil {
 		return err
 	}
 	if err := w.Archive.putState(ctx, s.Copy, *s); err != nil && !errors.Is(err, store.ErrExists) {

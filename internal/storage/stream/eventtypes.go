@@ -10,7 +10,6 @@ import "kingbus/internal/mysql/binlog"
 //
 // To add a type, raise formats.Newest and add a line here for the new format.
 var eventTypes = []binlog.Types{
-	11: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	12: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 	13: {MySQL: binlog.TypeGTIDTagged, MariaDB: 255},
 }

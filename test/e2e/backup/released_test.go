@@ -38,6 +38,14 @@ func TestReleasedBackups(t *testing.T) {
 		s.restore(ofSource, "--to", "latest", "--despite", "archive,backup")
 		s.wantRows(false, "cards")
 	})
+	t.Run("0.10.0", func(t *testing.T) {
+		const ofSource = "20270109T152212Z-y4mwqp"
+		s := openReleased(t, "format12/mariadb-new")
+		// A comparison has put the newer backup in doubt, and the replay of this one numbers the rows of a table.
+		s.refusedFor("archive,backup", "--to", "latest")
+		s.restore(ofSource, "--to", "latest", "--despite", "archive,backup,statement")
+		s.wantRows(false, "cards")
+	})
 }
 
 func restoreReleased(t *testing.T, name, id string, encrypted bool, moreTables ...string) {

@@ -1,7 +1,6 @@
 package secrets
 
 import (
-	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -10,7 +9,6 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/health/severity"
-	"kingbus/test/kit/launch"
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/rig"
 )
@@ -37,7 +35,7 @@ func TestStrictValidation(t *testing.T) {
 	for _, db := range s.servers {
 		rig.Execute(t, db, validate)
 	}
-	s.startNode("")
+	s.startNode(formats.Newest)
 	rig.Wants(t, s.run(s.prepare()...), "name each replica")
 	s.run("server", "rejoin", "db2")
 	sql := s.addReader()
@@ -70,7 +68,7 @@ func TestGalera(t *testing.T) {
 	s := newSite(t, db)
 	rig.Execute(t, db, createDBA+"; "+validate)
 	delete(s.secrets, dbaPassword) // the test itself has logged it
-	s.startNode("")
+	s.startNode(formats.Newest)
 	s.refuses(s.prepare()...)
 	rig.AwaitValue(t, db, "SELECT COUNT(*) FROM mysql.user WHERE user LIKE 'kingbus%'", "0")
 	rig.Execute(t, db, allowHashes)
@@ -86,33 +84,14 @@ func TestGalera(t *testing.T) {
 	}
 }
 
-// TestEarlierSite: a site of 0.9.0 has the finding until it follows the advice after the upgrade. A rotation during
-// a hold does not end it, and neither does a recovery from the archive.
+// TestEarlierSite: a site from before data format 12 has the finding until it follows the advice. A recovery from the
+// archive does not end it.
 func TestEarlierSite(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
-	old := rig.BuildRelease(t, "37f49e19")
 	s := newSite(t, startServer(t, mysqltest.MariaDB118, "db1"))
-	s.startNode(old)
-	out, err := launch.Command(t.Context(), old, append(s.prepare(), "--admin-token-file", s.node.TokenFile(),
-		"--admin", fmt.Sprint("http://127.0.0.1:", s.node.AdminPort))...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	s.learn(s.node.KeyFile(keys.MySQLPasswordFile), s.path("backup.pw"))
-	rig.Wants(t, strings.Join(s.leaks(s.binlogs()), "\n"), "archived binlog", "has backup.pw", "has mysql.pw")
-	s.node.Stop()
-	s.node.Release, s.node.Env = "", []string{"HOLD_DATA_FORMAT=11"}
-	s.node.Start()
-	if f := s.exposure(); f == nil || f.Command != "" {
-		t.Fatalf("during the hold: %+v", f)
-	}
-	s.run(s.asDBA("server", "rotate-password", "--backup-password-file", s.path("backup.pw"))...)
-	s.node.Env = nil
-	s.run("upgrade", "finish")
-	s.node.Await("the new format", func(st api.Status) bool {
-		return st.Cluster.Format >= formats.UnloggedPasswords
-	})
+	s.startNode(11)
+	s.run(s.prepare()...)
 	s.recoverCluster()
 	s.run(s.asDBA("server", "rotate-password")...)
 	f := s.exposure()

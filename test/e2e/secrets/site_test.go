@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/health"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/test/kit/mysqltest"
@@ -126,8 +127,8 @@ func startServer(t *testing.T, flavour mysqltest.Flavour, name string) *mysqltes
 
 const createDBA = "CREATE USER dba IDENTIFIED BY '" + dbaPassword + "'; GRANT ALL ON *.* TO dba WITH GRANT OPTION"
 
-// startNode starts one node without a source. release is "" for the present one.
-func (s *site) startNode(release string) {
+// startNode starts one node without a source. Its cluster begins with a data format.
+func (s *site) startNode(format uint16) {
 	key, err := rig.Command(s.Context(), s.T, "archive", "key").Output()
 	s.must(err)
 	s.archive = []string{
@@ -135,7 +136,10 @@ func (s *site) startNode(release string) {
 	}
 	s.node = rig.NewProcess(s.T, s.dir, "n1", s.servers[0], append([]string{"--archive-lag=100ms"}, s.archive...)...)
 	i := slices.Index(s.node.Args, "--source")
-	s.node.Args, s.node.Release = slices.Delete(s.node.Args, i, i+4), release // and its password
+	s.node.Args = slices.Delete(s.node.Args, i, i+4) // and its password
+	if format != formats.Newest {
+		s.node.BeginOld(format)
+	}
 	s.node.Start()
 	s.node.Await("it leads", func(st api.Status) bool { return st.Node.Leader })
 }

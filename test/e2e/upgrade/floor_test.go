@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,20 +21,21 @@ import (
 	"kingbus/test/kit/wait"
 )
 
-// oldSite is a cluster that has begun with 0.8.0. Its source gets writes all the time.
+// oldSite is a cluster that has begun with the data format of 0.9.0.
 type oldSite struct {
 	*rig.Cluster
+	stopOld     map[string]func() // ends a member that supports only that format
 	stopWriting func() int
 }
 
 func newOldSite(t *testing.T) oldSite {
 	rig.Declare(t)
 	t.Parallel()
-	release, dir := rig.BuildRelease(t, tooOld), rig.Dir(t)
+	dir := rig.Dir(t)
 	src := rig.StartSource(t, dir, mysqltest.Options{Name: "source"})
-	c := rig.NewClusterOf(t, release, dir, src, 3)
 	rig.Execute(t, src, "CREATE DATABASE d; CREATE TABLE d.t (a INT AUTO_INCREMENT PRIMARY KEY, b BLOB)")
-	return oldSite{c, writeSteadily(t, src)}
+	c, stop := rig.NewOldCluster(t, dir, src, formats.Oldest-1)
+	return oldSite{Cluster: c, stopOld: stop}
 }
 
 // commits waits until a node has a new transaction, which a majority must have stored.
@@ -67,40 +67,36 @@ func (s oldSite) finish() {
 	rig.SameFiles(s.T, s.Cluster)
 }
 
-// TestBesideTooOld: each node of a cluster of 0.8.0 gets this release in turn. It stops with advice, and leaves its
-// directory as it was, while the others commit. Then all nodes are upgraded at once, one of them late.
+// TestBesideTooOld: beside members that cannot reach the floor, this release stops with advice, and leaves its
+// directory as it was. Then all nodes are upgraded at once, one of them late.
 func TestBesideTooOld(t *testing.T) {
 	s := newOldSite(t)
-	for i, name := range s.Names {
-		s.commits(name)
-		n := s.Nodes[name]
-		n.Stop()
-		before, old := checksums(t, n.Dir), n.Release
-		n.Release = ""
-		n.Start()
-		var exit *exec.ExitError
-		if err := n.AwaitEnd(); !errors.As(err, &exit) || exit.ExitCode() != 6 {
-			t.Fatalf("%s has ended with %v", name, err)
-		}
-		log, err := os.ReadFile(n.Log)
-		if err != nil {
-			t.Fatal(err)
-		}
-		rig.Wants(t, string(log), "install 0.9.0 on this node", "stop all nodes")
-		if after := checksums(t, n.Dir); !maps.Equal(before, after) {
-			t.Errorf("the directory of %s has changed from\n%v\nto\n%v", name, before, after)
-		}
-		s.commits(s.Names[(i+1)%3])
-		n.Release = old
-		n.Start()
-		s.AwaitReady(name + " has its old release again")
+	n := s.Nodes["n1"]
+	s.stopOld["n1"]()
+	before := checksums(t, n.Dir)
+	n.Start()
+	var exit *exec.ExitError
+	if err := n.AwaitEnd(); !errors.As(err, &exit) || exit.ExitCode() != 6 {
+		t.Fatalf("n1 has ended with %v", err)
 	}
-	for _, n := range s.Nodes {
-		n.Stop()
-		n.Release = ""
+	log, err := os.ReadFile(n.Log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	rig.Wants(t, string(log), "install 0.10.0 on this node", "stop all nodes")
+	after := checksums(t, n.Dir)
+	for file, sum := range before { // a first start adds keys
+		if after[file] != sum {
+			t.Errorf("%s has changed from %s to %s", file, sum, after[file])
+		}
+	}
+	for _, stop := range s.stopOld {
+		stop()
 	}
 	s.startWaiting("n1", "once a majority of the nodes is up")
 	s.Nodes["n2"].Start()
+	s.AwaitOnLeader("the link", func(st api.Status) bool { return st.Source.Connected })
+	s.stopWriting = writeSteadily(t, s.Source)
 	s.commits("n1")
 	s.Nodes["n3"].Start()
 	s.finish()
@@ -130,18 +126,20 @@ func checksums(t *testing.T, dir string) map[string]string {
 	return sums
 }
 
-// TestHeldAtTen: a cluster of 0.9.0 that is held at format 10 commits while two of its nodes get this release. The
-// package would have refused. `kingbus upgrade finish` lets the new nodes serve, without a restart.
-func TestHeldAtTen(t *testing.T) {
+// TestHeldAtEleven: a cluster of 0.10.0 that is held at format 11 commits while two of its nodes get this release.
+// The package would have refused. `kingbus upgrade finish` lets the new nodes serve, without a restart.
+func TestHeldAtEleven(t *testing.T) {
 	s := newOldSite(t)
 	release := rig.BuildRelease(t, previous)
-	for _, name := range s.Names {
-		n := s.Nodes[name]
-		n.Stop()
-		n.Release, n.Env = release, []string{formats.HoldEnv + "=10"}
-		n.Start()
-		s.AwaitReady(name + " has 0.9.0")
+	for _, stop := range s.stopOld {
+		stop()
 	}
+	for _, n := range s.Nodes {
+		n.Release, n.Env = release, []string{formats.HoldEnv + "=11"}
+		n.Start()
+	}
+	s.AwaitReady("the start of 0.10.0")
+	s.stopWriting = writeSteadily(t, s.Source)
 	old := s.Nodes["n1"]
 	for _, name := range []string{"n3", "n2"} {
 		old.Insist("node", "transfer", name)
@@ -150,7 +148,7 @@ func TestHeldAtTen(t *testing.T) {
 		s.commits(name)
 	}
 	waiting := s.Nodes["n3"]
-	rig.Wants(t, waiting.Insist("status", "--all"), "HELD at data format 10")
+	rig.Wants(t, waiting.Insist("status", "--all"), "HELD at data format 11")
 	if out, err := waiting.Run("config", "set", "retain-age=14d"); err == nil || !strings.Contains(out, "waits") {
 		t.Errorf("a change at a node that waits: %v\n%s", err, out)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // TestWayBack: a held upgrade, a backup, a failover, a downgrade, a switchover, another upgrade and its end lose no
-// confirmed commit. The old release reads the archive.
+// confirmed commit. The old release reads the archive until that end, and refuses it afterwards.
 func TestWayBack(t *testing.T) {
 	rig.Declare(t)
 	t.Parallel()
@@ -128,6 +128,7 @@ func (s *heldSite) upgradeWithHold() {
 	s.step("the upgrade")
 	s.run("", "backup create --once-within 30m --from "+s.db2.Addr(), slices.Concat(s.login, s.scratch)...)
 	s.run("", "backup test", s.scratch...)
+	s.run(s.release, "backup list")
 	s.step("the backup")
 }
 
@@ -167,5 +168,10 @@ func (s *heldSite) finish() {
 	s.book.Check(s.db1, true)
 	s.book.Check(s.db2, true)
 	n.Insist("verify")
-	s.run(s.release, "archive list")
+	wait.For(t, "the refusal of the archive", rig.Paced(rig.CommandPause, func() error {
+		out, err := launch.Command(t.Context(), s.release, append([]string{"backup", "list"}, s.archive...)...).
+			CombinedOutput()
+		return wait.That(err != nil && strings.Contains(string(out), "upgrade kingbus"), "got %v: %s", err, out)
+	}))
+	s.run("", "archive verify")
 }

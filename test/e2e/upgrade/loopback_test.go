@@ -42,29 +42,27 @@ func TestLoopback(t *testing.T) {
 	})
 	rig.Execute(t, db, "CREATE USER web@'127.0.0.1', web@'198.18.%'")
 	const local, remote = "web@127.0.0.1", "web@198.18.%"
-	start := func(name, release string) sharedMachine {
+	start := func(name string, format uint16) sharedMachine {
 		m := sharedMachine{&rig.Node{}, hosts.All["app"], "file://" + t.TempDir()}
 		m.Process = rig.NewProcess(t, dir, name, db, "--source", fmt.Sprintf("mysql://repl@db1:%d", db.Port),
 			"--primary-listen", "0.0.0.0:6446", "--archive", m.archive, "--archive-lag", "1s")
-		m.Host, m.Release = host, release
+		m.Host = host
+		if format != formats.Newest {
+			m.BeginOld(format)
+		}
 		m.Start()
 		m.Await("the link", func(s api.Status) bool { return s.Source.Connected && s.Stream.End.File != "" })
 		rig.Execute(t, db, "FLUSH BINARY LOGS")
 		return m
 	}
-	m := start("new", "")
+	m := start("new", formats.Newest)
 	m.logIn(remote)
-	wait.For(t, "the minimum format", m.findMinimum)
 	m.recoverFromArchive()
 	m.logIn(remote)
 	m.Stop()
 
-	// A node that runs alone can skip releases. Only those up to 0.6.0 begin a cluster without the setting.
-	m = start("old", rig.BuildRelease(t, "37f32b75"))
-	m.logIn(local)
-	m.Stop()
-	m.Release = ""
-	m.Start()
+	// A cluster that has begun before data format 9 lacks the setting.
+	m = start("old", 8)
 	m.logIn(local)
 	m.recoverFromArchive()
 	open := m.logIn(local)
@@ -77,9 +75,6 @@ func TestLoopback(t *testing.T) {
 		return wait.That(strings.Contains(out, "[clients_as_localhost]"), "%s", out)
 	}))
 	rig.Wants(t, m.Insist("status"), "SECURITY", "kingbus config set loopback-clients=avoid")
-	if m.findMinimum() == nil {
-		t.Error("the archive refuses 0.6.0 for a protection that is off")
-	}
 	m.Insist("config", "set", "loopback-clients=avoid")
 	wait.For(t, "the end of the local session", func() error {
 		_, err := open.Query(t.Context(), "SELECT 1")
@@ -115,12 +110,6 @@ func (m sharedMachine) logIn(account string) (c *wire.Client) {
 		m.T.Fatalf("the client is %s, want %s", got, account)
 	}
 	return c
-}
-
-// findMinimum returns nil if the archive refuses 0.6.0, which would make the clients local.
-func (m sharedMachine) findMinimum() error {
-	_, err := os.Stat(strings.TrimPrefix(m.archive, "file://") + "/cluster/2000000009.json")
-	return err
 }
 
 // recoverFromArchive loses the node. The archive is not encrypted, so it has no variables.

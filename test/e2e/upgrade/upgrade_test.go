@@ -13,8 +13,8 @@ import (
 var upgradeRestarts = flag.Bool("upgrade-restarts", false,
 	"in TestUpgrade, stop and kill every node after each step, and not only the upgraded one")
 
-// The commits of 0.9.0, which is the one release that runs beside this one, and of 0.8.0, which is too old for that.
-const previous, tooOld = "37f49e19", "58629754"
+// previous is the commit of 0.10.0, which is the one release that runs beside this one.
+const previous = "bb26936e"
 
 // TestUpgrade upgrades a cluster of the previous release, one node after the other, while clients write. After
 // each step, nodes are stopped, killed and started again, so that both versions lead and follow. Nothing

@@ -2,7 +2,7 @@
 // has recorded.
 //
 // recorded/N.txt lists what format N added, one field a line: the kind and name of the record, the
-// path of the field, and its JSON type. The list of a released format never changes.
+// path of the field, and its JSON type. The list of a released format never grows.
 package formattest
 
 import (

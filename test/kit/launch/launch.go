@@ -67,7 +67,7 @@ func Tail(log string, n int) string {
 }
 
 // PlainArchive returns the variable that lets a node with these arguments write an archive without a key, or nil if
-// the node does not need it. Earlier releases refuse that variable.
+// the node does not need it.
 func PlainArchive(args []string) []string {
 	has := func(flag string) bool {
 		return slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg+"=", flag+"=") })

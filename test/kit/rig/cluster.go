@@ -86,6 +86,18 @@ func NewForwardingClusterWithNetwork(
 // start starts the first nodes, and waits until they are ready.
 func (c *Cluster) start(size int) {
 	c.T.Helper()
+	c.prepare(size)
+	for _, name := range c.Names {
+		c.Nodes[name].Start()
+	}
+	for _, name := range c.Names {
+		c.Nodes[name].Await(name+" is ready", func(s api.Status) bool { return s.Ready })
+	}
+}
+
+// prepare creates the first nodes.
+func (c *Cluster) prepare(size int) {
+	c.T.Helper()
 	c.Nodes = map[string]*Node{}
 	listen, address := map[string]string{}, map[string]string{}
 	var initial []string
@@ -101,10 +113,6 @@ func (c *Cluster) start(size int) {
 	}
 	for _, name := range c.Names {
 		c.Nodes[name] = c.newNode(name, listen[name], address[name], founding...)
-		c.Nodes[name].Start()
-	}
-	for _, name := range c.Names {
-		c.Nodes[name].Await(name+" is ready", func(s api.Status) bool { return s.Ready })
 	}
 }
 

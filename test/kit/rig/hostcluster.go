@@ -14,14 +14,6 @@ import (
 // NewForwardingCluster starts a node with --primary-listen on each of some hosts, and waits until they are ready.
 func (h *Hosts) NewForwardingCluster(dir string, src *mysqltest.Instance, names []string, settings ...string) *Cluster {
 	h.t.Helper()
-	return h.NewForwardingClusterOf("", dir, src, names, settings...)
-}
-
-// NewForwardingClusterOf is NewForwardingCluster with the program of an earlier release.
-func (h *Hosts) NewForwardingClusterOf(
-	release, dir string, src *mysqltest.Instance, names []string, settings ...string,
-) *Cluster {
-	h.t.Helper()
 	c := &Cluster{T: h.t, Dir: dir, Source: src, Names: names, Nodes: map[string]*Node{}}
 	var initial []string
 	for _, name := range names {
@@ -35,7 +27,6 @@ func (h *Hosts) NewForwardingClusterOf(
 			"--initial-cluster", strings.Join(initial, ","), "--primary-listen", n.PrimaryListen,
 		}, settings...)...)
 		n.Host, n.address, c.Nodes[name] = host, n.Listen, n
-		n.Release = release
 		n.Start()
 	}
 	for _, name := range names {

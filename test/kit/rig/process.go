@@ -115,7 +115,7 @@ func newProcess(t *testing.T, dir, name string) *Process {
 // openDoors returns the variables that ask for a plain archive and, on a Host, for a plain link and an open port.
 // Most tests are not about these, and their own flags override them.
 func (p *Process) openDoors() []string {
-	if p.Defaults || p.Release != "" || p.Config != "" {
+	if p.Defaults || p.Config != "" {
 		return nil
 	}
 	env := launch.PlainArchive(p.Args)

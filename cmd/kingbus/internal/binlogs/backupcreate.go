@@ -15,8 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/admin/check"
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/trust"
@@ -331,7 +329,7 @@ func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m ba
 }
 
 // findServers takes the servers from the archive unless --from has named them, and returns what the archive knows
-// about their keys. It warns if the archive is too old for that.
+// about their keys.
 func (r *backupCreation) findServers(ctx context.Context, to *archive.Archive) (guard *trust.Guard, _ error) {
 	if r.cfg.FromDir != "" {
 		return guard, nil
@@ -339,15 +337,11 @@ func (r *backupCreation) findServers(ctx context.Context, to *archive.Archive) (
 	state, err := to.State(ctx)
 	switch {
 	case len(r.from) > 0:
-		if err == nil && state.Format < formats.ArchivedServers && r.login.CA == "" && !r.dry {
-			f := check.ArchiveLacksKeys()
-			r.cfg.Warn(f.Text + ": " + f.Next + " [" + f.ID + "]")
-		}
 	case err != nil:
 		return nil, fmt.Errorf("read the servers from the archive: %w. --from names them instead", err)
 	case len(state.Servers) == 0:
-		return nil, errors.New("the archive lists no servers, because the cluster has no source, or its upgrade is " +
-			"not finished: name them with --from")
+		return nil, errors.New("the archive lists no servers, because the cluster has no source, or is too old: " +
+			"name them with --from")
 	default:
 		for _, s := range state.Servers {
 			if err := r.addServers(strings.TrimPrefix(s.Name+"="+s.Address, "=")); err != nil {

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"os/signal"
-	"slices"
 	"syscall"
 	"time"
 
@@ -16,14 +15,12 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
-	"kingbus/internal/base/formats"
 	"kingbus/internal/base/keys"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/password"
-	"kingbus/internal/settings/permission"
 	"kingbus/internal/settings/variable"
 	"kingbus/internal/setup/prepare"
 )
@@ -197,16 +194,13 @@ func (r *preparation) setUp(ctx context.Context, ask func() (*cli.Client, error)
 // tlsMode returns what source-tls means for the source. If no node tells, the settings of this machine decide.
 func (r *preparation) tlsMode(ctx context.Context, c *cli.Client) wire.TLSMode {
 	chosen := c.Local.Variables.SourceTLS
-	st, err := api.OpGetStatus.Call(ctx, c.Client)
-	permitted := err == nil && (st.Cluster.Format < formats.Permissions || slices.ContainsFunc(st.Defaults,
-		func(d permission.Default) bool { return d.Kind == permission.Link && d.Permitted }))
-	shown, _ := api.OpListVariables.Call(ctx, c.Client) // an older node lacks the variable
+	shown, _ := api.OpListVariables.Call(ctx, c.Client)
 	for _, v := range shown {
 		if v.Setting == "source-tls" {
 			chosen = variable.SourceTLS(v.Value)
 		}
 	}
-	return chosen.Mode(r.opts.Servers[0].Host, permitted)
+	return chosen.Mode(r.opts.Servers[0].Host)
 }
 
 // useSettings takes what it needs from the settings of the node on this machine.

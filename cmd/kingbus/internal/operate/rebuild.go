@@ -10,7 +10,6 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/failover/rejoin"
 	"kingbus/internal/failover/roster"
-	"kingbus/internal/health"
 )
 
 // dryRun prints the plan of the rewind or the rebuild that run would begin.
@@ -99,11 +98,6 @@ func printRebuildWarnings(p cli.Process, plan rejoin.Rebuild) {
 
 // rebuildReasons returns the doubts of a plan that `kingbus finding accept` has not accepted.
 func rebuildReasons(plan rejoin.Rebuild) (reasons []cli.Reason) {
-	if len(plan.Doubts) == 0 { // an older node sends no codes
-		for _, warning := range plan.Warnings {
-			reasons = append(reasons, cli.Reason{Code: health.UnverifiedCopy, Text: warning})
-		}
-	}
 	for _, d := range plan.Doubts {
 		if !d.Accepted {
 			reasons = append(reasons, cli.Reason{Code: d.Code, Text: d.Text})

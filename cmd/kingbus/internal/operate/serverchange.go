@@ -76,8 +76,7 @@ func putCAFile(ctx context.Context, c *cli.Client, f roster.CAFile) error {
 		return err
 	}
 	if f.CA = ca.Key; f.CA == "" {
-		return errors.New("--cluster-ca needs a cluster with the setting ca-cert, as after `kingbus init`, whose " +
-			"upgrade is finished")
+		return errors.New("--cluster-ca needs a cluster with the setting ca-cert, as after `kingbus init`")
 	}
 	return c.Cluster().PutCAFile(ctx, f)
 }

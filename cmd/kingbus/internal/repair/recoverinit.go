@@ -168,7 +168,7 @@ func (m *newMachine) plan(from config.Archive, found disaster.Archived) (*NewMac
 	if !report.Known { // as init chooses them
 		settings["retain-size"], settings["leader-placement"] = enroll.RetainSize(free), variable.PlacementNearSource
 	}
-	// init encrypts its archive. For an archive without a key, the permissions of the cluster decide.
+	// init chooses pinned, and encrypts its archive.
 	if !report.Known && from.IdentityFile != "" || slices.Contains(old.Lost, "source-tls") {
 		settings["source-tls"] = "pinned"
 	}

@@ -44,7 +44,7 @@ func configShowCommand(p cli.Process) *cobra.Command {
 a flag, an environment variable, a line of the settings file, or the default. Passwords are hidden.
 The last column has the name and the value for SET PERSIST. In scripts, use --json.
 
-With the read-only token, and with an older node, the list has only the settings that
+With the read-only token, the list has only the settings that
 ` + "`kingbus config set`" + ` can change.`,
 		Example: "  kingbus config show\n  kingbus config show retain-age retain-size\n  kingbus config show --json",
 		Args:    cobra.ArbitraryArgs,

@@ -3,7 +3,9 @@ package upload
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -101,7 +103,35 @@ func TestStatesThatStay(t *testing.T) {
 	}
 }
 
-// TestMinimumFormat: a cluster locks older releases out only if they would misread the archive.
+// TestFormatOfCluster: the archive demands the format of its cluster before it gets a state or settings.
+func TestFormatOfCluster(t *testing.T) {
+	for _, store := range []func(*term, context.Context) error{(*term).storeState, (*term).storeSettings} {
+		inBubble(t, func(t *testing.T) {
+			s, in := newSource(t), newStore(t)
+			s.file(3)
+			succeeds(t, store(s.term(in), t.Context()))
+			want := []string{fmt.Sprintf("cluster/%d.json", 2_000_000_000+formats.Newest)}
+			if got := objects(t, in, "cluster/2"); !slices.Equal(got, want) {
+				t.Errorf("the archive has %v, want %v", got, want)
+			}
+		})
+	}
+}
+
+// TestReplacedRaisesNothing: the cluster that has taken over may run an older release.
+func TestReplacedRaisesNothing(t *testing.T) {
+	a := archive.New(archive.Config{Store: newStore(t)})
+	for id := range uint64(2) {
+		_, err := a.Claim(t.Context(), archive.Owner{ClusterID: id})
+		succeeds(t, err)
+	}
+	err := a.RaiseMinimum(t.Context(), archive.Writer{Generation: 1}, formats.Newest)
+	if marks := objects(t, a.Store, "cluster/2"); !errors.Is(err, archive.ErrReplaced) || len(marks) > 0 {
+		t.Errorf("got %v, and the objects %v", err, marks)
+	}
+}
+
+// TestMinimumFormat: an import needs a minimum, and this release refuses one that it does not know.
 func TestMinimumFormat(t *testing.T) {
 	a := archive.New(archive.Config{Store: newStore(t)})
 	_, err := a.Claim(t.Context(), archive.Owner{})

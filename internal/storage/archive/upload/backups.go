@@ -101,16 +101,6 @@ func (t *term) keepMark(ctx context.Context) error {
 	return t.Archive.MarkBackups(ctx)
 }
 
-// requireLongTerm keeps an older release from beginning a cluster that would remove the monthly and yearly backups.
-func (t *term) requireLongTerm(ctx context.Context, r archive.Retention) error {
-	if t.required || r.LongTerm == (archive.LongTerm{}) {
-		return nil
-	}
-	err := t.Archive.Require(ctx, formats.LongTerm)
-	t.required = err == nil
-	return err
-}
-
 // inventory compares the last listing of the backups with the binlog. It returns false until this
 // leader has listed both. ids are the keys that can read. The caller holds the lock.
 func (u *Uploader) inventory(st stream.Status, ids []string) (backups.Inventory, bool) {

@@ -13,6 +13,7 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/internal/storage/archive/store"
@@ -107,9 +108,6 @@ func TestMonthlyBackup(t *testing.T) {
 		r.ok(Confirm(t.Context(), r.source.Stream, r.limit))
 		r.after(time.Minute, 2, 0)
 		stays(true)
-		if marks := objects(t, r.Archive.Store, "cluster/2000000008"); len(marks) != 1 {
-			t.Error("0.5.0 could begin a cluster with this archive")
-		}
 		r.limit.LongTerm.Months = 0
 		r.ok(r.updateLimits(t.Context()))
 		r.ok(r.remove(t.Context()))
@@ -222,6 +220,8 @@ func TestLostMark(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		r.ok(errors.Join(r.storeState(ctx), r.listBackups(ctx), r.audit(ctx)))
+		time.Sleep(archive.LeaseRenewal)
+		r.ok(r.storeState(ctx))
 		if got := objects(t, r.Archive.Store, "cluster/"); !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}

@@ -29,22 +29,15 @@ const reportsWait = 2 * time.Second
 
 // recipientsIn returns the cluster's public keys for this archive.
 func (u *Uploader) recipientsIn(s meta.Settings) []string {
-	return recipientsFor(s, u.Archive.Store.String())
-}
-
-func recipientsFor(s meta.Settings, address string) []string {
 	var r Recipients
-	if json.Unmarshal(s.Values[RecipientsKey], &r) != nil || r.Address != address {
+	if json.Unmarshal(s.Values[RecipientsKey], &r) != nil || r.Address != u.Archive.Store.String() {
 		return nil
 	}
 	return r.Keys
 }
 
-// Encrypts reports whether the cluster encrypts the archive at an address.
-func Encrypts(s meta.Settings, address string) bool { return len(recipientsFor(s, address)) > 0 }
-
-// ErrNoKey is the refusal of a new archive that would have the rows as plain text.
-var ErrNoKey = errors.New("a new archive needs a key, so nothing is archived: run " +
+// ErrNoKey is the refusal of an archive that would have the rows as plain text.
+var ErrNoKey = errors.New("the archive needs a key, so nothing is archived: run " +
 	"`(umask 077; set -C; kingbus archive key > archive.key)`, give that file to each node as " +
 	"--archive-identity-file, and restart them. Or, to let everybody with access to the archive read all rows, run " +
 	"`kingbus config set archive-unencrypted=true`")
@@ -76,7 +69,7 @@ func nextRecipients(present []string, nodes []Peer, all bool) []string {
 }
 
 // beginKeys decides for whom a new leader encrypts. It refuses to add plain text to an archive that
-// an older release has encrypted, and to begin an archive with plain text that nobody has asked for.
+// is encrypted, and to write plain text that nobody has asked for.
 func (t *term) beginKeys(ctx context.Context) error {
 	for end := time.Now().Add(reportsWait); t.recipientsIn(t.Stream.Settings()) == nil && time.Now().Before(end); {
 		if _, all := t.nodes(); all || !sleep(ctx, poll) {
@@ -89,13 +82,11 @@ func (t *term) beginKeys(ctx context.Context) error {
 	files := t.Archive.Files()
 	switch {
 	case len(t.keys) > 0:
-	case len(files) == 0 && !Written(t.Stream.Settings(), t.Archive.Store.String()):
-		if t.AllowsPlain != nil && !t.AllowsPlain() {
-			return ErrNoKey
-		}
 	case len(files) > 0 && files[len(files)-1].Encrypted():
 		return errors.New("the archive is encrypted, but no node has a key: give all nodes --archive-identity-file " +
 			"or --archive-recipient. To archive without encryption, give --archive another address")
+	case t.AllowsPlain != nil && !t.AllowsPlain():
+		return ErrNoKey
 	}
 	return nil
 }

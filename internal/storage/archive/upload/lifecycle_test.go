@@ -42,7 +42,7 @@ func TestExpiredOwner(t *testing.T) {
 		s.file(3)
 		n.awaitFiles("binlog.000002", "binlog.000003")
 		n.kill()
-		if got := objects(t, in, "cluster/"); len(got) != 1 {
+		if got := objects(t, in, "cluster/0"); len(got) != 1 {
 			t.Errorf("the leader has written %q", got)
 		}
 

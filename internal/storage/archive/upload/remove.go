@@ -23,7 +23,6 @@ func (t *term) remove(ctx context.Context) (failed error) {
 		}
 	}
 	retention := t.retention()
-	failed = errors.Join(failed, t.requireLongTerm(ctx, retention))
 	expired, err := t.removeBackups(ctx, retention)
 	if err != nil {
 		return errors.Join(failed, err)

@@ -29,9 +29,6 @@ const (
 // the time, and mean nothing to a cluster that is made from the archive. The list of events is left out,
 // because each event would cause an upload.
 func (t *term) storeSettings(ctx context.Context) error {
-	if err := t.protect(ctx); err != nil {
-		return err
-	}
 	if err := t.updateKeys(ctx); err != nil {
 		return err
 	}
@@ -48,11 +45,9 @@ func (t *term) storeSettings(ctx context.Context) error {
 	now.Values = archived(now)
 	if text := lasting(now); text != t.saved || t.revision == 0 {
 		t.noteSettings(SettingsPending, t.saved)
-		// First, so that no older release can recover these settings without their protections.
-		if needs := formats.Protecting(now.Values); needs > 0 && needs <= t.Stream.Status().Node.Format {
-			if err := t.Archive.Require(ctx, needs); err != nil {
-				return err
-			}
+		// First, so that no older release can recover these settings, and drop those that it does not know.
+		if err := t.Archive.RaiseMinimum(ctx, t.writer, t.Stream.Status().Node.Format); err != nil {
+			return err
 		}
 		err := t.Archive.Save(ctx, t.writer, archive.Saved{Settings: now, Nodes: t.common})
 		if errors.Is(err, archive.ErrNoRecipient) {
@@ -69,22 +64,6 @@ func (t *term) storeSettings(ctx context.Context) error {
 	}
 	t.revision = now.Revision
 	return nil
-}
-
-// protect raises the minimum format of the archive to Protecting.
-func (t *term) protect(ctx context.Context) error {
-	if t.Protecting == nil {
-		return nil
-	}
-	needs := t.Protecting()
-	if needs <= t.protected || needs > t.Stream.Status().Node.Format {
-		return nil
-	}
-	err := t.Archive.Require(ctx, needs)
-	if err == nil {
-		t.protected = needs
-	}
-	return err
 }
 
 // A rule of the bucket may remove objects by their age. So the settings must never get old.
@@ -108,7 +87,7 @@ func (t *term) checkSettings(ctx context.Context) error {
 			"next_step", "check the lifecycle rules of the store")
 	}
 	if !has || time.Since(t.savedAt) >= renewSettingsEvery {
-		t.revision, t.protected = 0, 0
+		t.revision = 0
 	}
 	return nil
 }

@@ -84,10 +84,10 @@ func (t *term) storeState(ctx context.Context) error {
 	state.Unlogged = t.state.unlogged
 	state.Format, state.Oldest = st.Node.Format, t.oldestKept()
 	state.BackupOverdue, state.Final = t.Overdue(), t.isFinal(st)
-	if t.Servers != nil && state.Format >= formats.ArchivedServers {
+	if t.Servers != nil {
 		state.Servers = t.Servers()
 	}
-	if t.Addresses != nil && state.Format >= formats.ArchivedServers {
+	if t.Addresses != nil {
 		state.Nodes = t.Addresses()
 	}
 	text := string(meta.Encode(state))
@@ -105,6 +105,9 @@ func (t *term) storeState(ctx context.Context) error {
 	}
 	state.Complete = t.completeUntil(st, state.Ends)
 	state.Ends = t.archivedEnds(st) // they must not be older than that time
+	if err := t.Archive.RaiseMinimum(ctx, t.writer, state.Format); err != nil {
+		return err
+	}
 	if err := t.state.writer.Put(ctx, state); err != nil {
 		return err
 	}

@@ -64,9 +64,7 @@ type Config struct {
 	Addresses func() map[string]string
 	// Peers returns the other nodes of the cluster. It may be nil.
 	Peers func() []Peer
-	// Protecting is formats.Protecting for the protections whose use the settings do not show. It may be nil.
-	Protecting func() uint16
-	// AllowsPlain reports whether a new archive may lack a key. If it is nil, it may.
+	// AllowsPlain reports whether the archive may lack a key. If it is nil, it may.
 	AllowsPlain func() bool
 	// Nodes is archive.Saved.Nodes.
 	Nodes map[string]string
@@ -154,11 +152,9 @@ type term struct {
 	ingest    ingest            // of storeFiles
 	merger    merger            // of storePart
 	cleaned   time.Time         // when remove last cleaned up
-	required  bool              // whether remove has required the format of long-term backups
 	revision  uint64            // of the settings that storeSettings has seen
 	savedAt   time.Time         // when it last stored them
 	checkedAt time.Time         // when it last saw the settings in the store
-	protected uint16            // the minimum format that it has stored for Protecting
 	keys      []string          // for which it encrypts
 	common    map[string]string // Config.Nodes, once the data format has them
 	state     stateTask

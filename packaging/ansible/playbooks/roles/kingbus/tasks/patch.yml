@@ -10,7 +10,7 @@
 - name: Copy the package
   ansible.builtin.copy: {src: "{{ kb_package }}", dest: /var/cache/kingbus.deb, mode: "0644"}
 
-- name: Check the data format
+- name: Check the data format and the open defaults
   ansible.builtin.import_tasks: format.yml
 
 - name: Look for upgrades

@@ -105,14 +105,12 @@
         dest: /etc/mysql/kingbus-cluster-ca.pem
         mode: "0644"
 
-    - name: Tell the cluster, unless its upgrade is held
+    - name: Tell the cluster
       ansible.builtin.command: >-
         kingbus server change {{ inventory_hostname }} --cluster-ca /etc/mysql/kingbus-cluster-ca.pem
-      register: kb_told
       delegate_to: "{{ kb_ask }}"
       throttle: 1
       changed_when: false
-      failed_when: kb_told.rc != 0 and 'upgrade is finished' not in kb_told.stderr
 
 - name: Ask whether the site compares its servers each week # noqa: command-instead-of-module
   ansible.builtin.command: systemctl is-enabled kingbus-compare.service
