@@ -41,7 +41,7 @@ var update = flag.Bool("update", false, "write the data directories of the curre
 // and a node that waits to be added.
 const (
 	goldenFolder = "testdata/folder-v1"
-	goldenGroup  = "testdata/folder-v12" // written by -update
+	goldenGroup  = "testdata/folder-v13" // written by -update
 )
 
 // fillGolden creates the content of the golden folders: two files, an aborted transaction, a large
