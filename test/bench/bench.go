@@ -46,6 +46,7 @@ func Phases() []Phase {
 		{"sysbench", "the same under sysbench, directly and behind a proxy", nil, (*bench).oltp},
 		{"cpu", "CPU time of three nodes for a transaction, beside the source's", nil, (*bench).commitCPU},
 		{"port", "queries and new connections through primary-listen, beside HAProxy", nil, (*bench).port},
+		{"port-check", "the cost of its check of each response, beside a bare ping", nil, (*bench).portCheck},
 		{"busy", "commits while the leader serves applications and replicas", nil, (*bench).busy},
 		{"fan-out", "commits per second of a source with 400 replicas", nil, (*bench).fanOut},
 		{"leader", "pause of a client's commits when the leader changes", nil, (*bench).leader},

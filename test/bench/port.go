@@ -49,7 +49,7 @@ func (b *bench) port(ctx context.Context) error {
 			return err
 		}
 		defer h.Kill()
-		bare, address, err := startBareProxy(t.servers[0].Addr())
+		bare, address, err := startBareProxy(t.servers[0].Addr(), "")
 		if err != nil {
 			return err
 		}
@@ -134,7 +134,7 @@ func (b *bench) compareProxies(ctx context.Context, all []*proxy) error {
 			p.conns = append(p.conns, more...)
 		}
 		for range b.cfg.Runs {
-			if err := b.queryInTurns(ctx, l.name, all); err != nil {
+			if err := b.queryInTurns(ctx, l.name, pointRead, all); err != nil {
 				return fmt.Errorf("%s: %w", l.name, err)
 			}
 		}
@@ -152,12 +152,12 @@ func (b *bench) compareProxies(ctx context.Context, all []*proxy) error {
 }
 
 // queryInTurns records one run of each proxy.
-func (b *bench) queryInTurns(ctx context.Context, load string, all []*proxy) error {
+func (b *bench) queryInTurns(ctx context.Context, load, query string, all []*proxy) error {
 	var turns []func() error
 	for _, p := range all {
 		p.took, p.cpu = nil, 0
 		turns = append(turns, func() error {
-			cpu, err := cpuDuring([]int{p.pid}, func() error { return p.turn(ctx) })
+			cpu, err := cpuDuring([]int{p.pid}, func() error { return p.turn(ctx, query) })
 			p.cpu += cpu
 			return err
 		})
@@ -174,7 +174,7 @@ func (b *bench) queryInTurns(ctx context.Context, load string, all []*proxy) err
 }
 
 // turn lets at most portClients query without a pause. Each takes the connection that has been idle longest.
-func (p *proxy) turn(ctx context.Context) error {
+func (p *proxy) turn(ctx context.Context, query string) error {
 	idle := make(chan *wire.Client, len(p.conns))
 	for _, c := range p.conns {
 		idle <- c
@@ -186,7 +186,7 @@ func (p *proxy) turn(ctx context.Context) error {
 			for len(took[i]) == 0 || time.Now().Before(end) {
 				c := <-idle
 				began := time.Now()
-				_, err := c.Query(ctx, pointRead)
+				_, err := c.Query(ctx, query)
 				took[i].add(1000 * milliseconds(time.Since(began)))
 				idle <- c
 				if err != nil {

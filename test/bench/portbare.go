@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/child"
 )
 
@@ -18,8 +19,12 @@ import (
 // checks nothing, and bypasses Go's scheduler for its system calls. It only works for short queries and
 // responses, because it ends a connection whose socket is full.
 
-// startBareProxy starts the bare proxy in front of a server. The caller must kill the process.
-func startBareProxy(server string) (p *child.Process, address string, err error) {
+// pingPassword is the variable of the environment that makes the bare proxy ping the server before each response.
+const pingPassword = "BENCH_PING_PASSWORD"
+
+// startBareProxy starts the bare proxy in front of a server. With the password of writerAccount, it pings. The caller
+// must kill the process.
+func startBareProxy(server, password string) (p *child.Process, address string, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, "", err
@@ -35,7 +40,7 @@ func startBareProxy(server string) (p *child.Process, address string, err error)
 	}
 	defer func() { _ = socket.Close() }()
 	cmd := exec.Command(self, "bare-proxy", server)
-	cmd.Stdin, cmd.Stderr = socket, os.Stderr
+	cmd.Stdin, cmd.Stderr, cmd.Env = socket, os.Stderr, append(os.Environ(), pingPassword+"="+password)
 	p, err = child.Start(cmd)
 	return p, l.Addr().String(), err
 }
@@ -55,13 +60,29 @@ func RunBareProxy(ctx context.Context, server string) error {
 		if err != nil {
 			return err
 		}
-		go forwardBare(in.(*net.TCPConn), out.(*net.TCPConn))
-		go forwardBare(out.(*net.TCPConn), in.(*net.TCPConn))
+		always := func() bool { return true }
+		responds := always
+		if password := os.Getenv(pingPassword); password != "" {
+			c, err := wire.Dial(ctx, pingConfig(server, password))
+			if err != nil {
+				return err
+			}
+			responds = func() bool { return c.Ping(ctx) == nil }
+		}
+		go forwardBare(in.(*net.TCPConn), out.(*net.TCPConn), responds)
+		go forwardBare(out.(*net.TCPConn), in.(*net.TCPConn), always)
 	}
 }
 
-// forwardBare copies until from ends, and then closes to. The client notices any error.
-func forwardBare(to, from *net.TCPConn) {
+// pingConfig has TLS, as the session of a node does.
+func pingConfig(server, password string) wire.ClientConfig {
+	cfg := (&bench{password: password}).writerConfig(server)
+	cfg.TLSMode = wire.TLSRequired
+	return cfg
+}
+
+// forwardBare copies until from ends or a piece may not pass, and then closes to. The client notices any error.
+func forwardBare(to, from *net.TCPConn, passes func() bool) {
 	defer func() { _ = to.Close() }()
 	in, reading := from.SyscallConn()
 	out, writing := to.SyscallConn()
@@ -76,6 +97,9 @@ func forwardBare(to, from *net.TCPConn) {
 			n, _, err := unix.RawSyscall6(unix.SYS_RECVFROM, socket, uintptr(unsafe.Pointer(b)), chunkSize, 0, 0, 0)
 			if err != 0 || n == 0 {
 				return err != unix.EAGAIN
+			}
+			if !passes() {
+				return true
 			}
 			sent, _, _ := unix.RawSyscall6(unix.SYS_SENDTO, target, uintptr(unsafe.Pointer(b)), n, 0, 0, 0)
 			if sent != n {
