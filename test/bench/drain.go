@@ -16,8 +16,7 @@ import (
 	"kingbus/test/kit/product"
 )
 
-// baseline is the commit of 0.10.0. A switchover may pause writers with autocommit at most 1.1 times as long as with
-// that release.
+// baseline is the commit of 0.10.0, whose drain did not wait for a pause between two pieces of work.
 const baseline = "bb26936e"
 
 // baselineSuffix ends the names of the figures of that release.

@@ -53,17 +53,25 @@ func (o Orphans) Text() string {
 	return text
 }
 
+// withStarting corrects a summary while the ports wait for a restarted source. Nobody should make it writable by hand
+// then, because kingbus is about to do that.
+func withStarting(out Summary, f Facts, s Situation) Summary {
+	starting := slices.ContainsFunc(f.Paths, func(p Path) bool { return p.Starting })
+	otherCause := out.Writes.Code == WritesBlocked && f.ClosedBy == ""
+	if !starting || otherCause || !f.Linked || s.Leaderless != nil {
+		return out
+	}
+	out.Headline = "applications cannot write"
+	out.Writes = Writes{
+		Code: WritesBlocked, Text: "the source has restarted, and kingbus has not made it writable yet",
+		Since: out.Writes.Since, Next: "wait a few seconds. If it stays so, the log of the leader says why",
+	}
+	return out
+}
+
 // withPaths corrects a summary by what applications meet while kingbus receives the binlog.
 func withPaths(out Summary, f Facts, s Situation) Summary {
 	if out.Writes.Code == WritesBlocked || !f.Linked || f.Ending != EndUnknown || s.Leaderless != nil {
-		return out
-	}
-	if slices.ContainsFunc(f.Paths, func(p Path) bool { return p.Starting }) {
-		out.Headline = "applications cannot write"
-		out.Writes = Writes{
-			Code: WritesBlocked, Text: "the source has restarted, and kingbus has not made it writable yet",
-			Next: "wait a few seconds. If it stays so, the log of the leader says why",
-		}
 		return out
 	}
 	for _, o := range f.Orphans {

@@ -93,6 +93,7 @@ func Summarize(f Facts, s Situation) Summary {
 	default:
 		out.Headline = unknownHeadline
 	}
+	out = withStarting(out, f, s)
 	return withShutOut(withPaths(withBlockedPorts(out, f, s), f, s), f)
 }
 
