@@ -103,6 +103,7 @@ func TestHangUpWhileHeld(t *testing.T) {
 // TestOwnStall: after a stall, the age and the state of its socket decide on a request.
 func TestOwnStall(t *testing.T) {
 	write, quit := query(longInsert), packet(wire.ComQuit, 1)
+	both := slices.Concat(write, quit)
 	for name, tc := range map[string]struct {
 		piece           []byte
 		stalled, hangUp bool
@@ -111,7 +112,7 @@ func TestOwnStall(t *testing.T) {
 	}{
 		"an old request":                {piece: write, stalled: true, age: lateTime + pulseEvery, want: errSkip},
 		"a client that has gone":        {piece: write, stalled: true, hangUp: true, want: errClientGone},
-		"a write before COM_QUIT":       {piece: slices.Concat(write, quit), stalled: true, hangUp: true, want: errClientGone},
+		"a write before COM_QUIT":       {piece: both, stalled: true, hangUp: true, want: errClientGone},
 		"no wait for the last response": {piece: write, hangUp: true},
 	} {
 		l, open := listen(t), opened(t)
@@ -121,11 +122,13 @@ func TestOwnStall(t *testing.T) {
 			client: atNode.(*net.TCPConn), server: open(net.Dial("tcp", l.Addr().String())).(*net.TCPConn),
 			lane: &Lane{}, suspended: &f.suspended, delays: &f.delays,
 		}
-		if f.delays.began = time.Now().Add(-time.Minute); tc.stalled {
+		f.delays.began = time.Now().Add(-time.Minute)
+		if tc.stalled {
 			f.delays.pulse.Store(1)
 		}
 		send(t, client, atNode, tc.piece)
-		if time.Sleep(tc.age); tc.hangUp {
+		time.Sleep(tc.age)
+		if tc.hangUp {
 			_ = client.Close()
 			_, _ = io.ReadAll(atNode)
 		}

@@ -118,7 +118,8 @@ func (f *framing) kindOf(piece []byte) kind {
 func (f *framing) changesNothing(piece []byte) bool {
 	for {
 		_, rest, whole := f.next(piece)
-		if k := f.kindOf(piece[:len(piece)-len(rest)]); !whole || k != bare && k != none {
+		k := f.kindOf(piece[:len(piece)-len(rest)])
+		if !whole || k != bare && k != none {
 			return false
 		}
 		if piece = rest; len(piece) == 0 {
