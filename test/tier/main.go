@@ -53,7 +53,7 @@ func main() {
 	flag.DurationVar(&o.timeout, "timeout", time.Hour, "limit for the tests of one package")
 	flag.DurationVar(&o.soak, "soak", time.Hour, "time for the random part of a soak")
 	flag.BoolVar(&o.random, "random", false, "run only the random part of a soak")
-	flag.BoolVar(&o.race, "race", false, "\"smoke\" uses the race detector as \"all\" does, which then reuses the results")
+	flag.BoolVar(&o.race, "race", false, "\"smoke\" uses the race detector as \"all\" does, which reuses the results")
 	flag.StringVar(&o.versions, "versions", "", "run the tests with servers that match this `regexp` with each"+
 		" version, instead of those that declare it")
 	flag.StringVar(&o.list, "list", "", "write the name, the result and the seconds of each test to this `file`")

@@ -80,7 +80,7 @@ type sample struct {
 	at time.Time
 }
 
-// takeSession waits until no other goroutine uses the session. The caller gives it back within seconds, with the result.
+// takeSession waits until no other goroutine uses the session. The caller must give it back within seconds.
 func (p *prover) takeSession() (giveBack func()) {
 	p.session <- struct{}{}
 	return func() { <-p.session }
