@@ -34,10 +34,12 @@ func (r *Router) Opening(ctx context.Context, address string) (opening bool, err
 // wait for a source that does not reply, because a server is slow after its start. They go on if the source refuses
 // kingbus, because a fault of one account must not stop applications.
 func Unanswered(ctx context.Context, failure error) (wait bool, err error) {
+	const erQueryTimeout, erStatementTimeout = 3024, 1969 // of MySQL, and of MariaDB
+	timedOut := wire.IsCode(failure, wire.ErLockWaitTimeout, erQueryTimeout, erStatementTimeout)
 	switch {
 	case fleet.Refused(failure): // nothing listens
 		return false, failure
-	case ctx.Err() != nil, interrupted(failure), wire.IsCode(failure, wire.ErLockWaitTimeout):
+	case ctx.Err() != nil, interrupted(failure), timedOut:
 		return true, failure
 	}
 	return false, nil

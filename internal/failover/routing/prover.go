@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"kingbus/internal/failover/fleet"
@@ -54,6 +55,8 @@ type prover struct {
 	router    *Router
 	fleet     *fleet.Fleet
 	questions questions
+	// loggedIn lasts from a login until the next call of Prove. By then, the Gate has got Proof.LoggedIn.
+	loggedIn atomic.Bool
 
 	// session has a value while a goroutine uses conn, excused or endWatch: see takeSession.
 	session chan struct{}
@@ -63,9 +66,8 @@ type prover struct {
 	endWatch func()
 
 	// The goroutine that calls Prove owns the rest.
-	loggedIn bool      // since the last proof
-	refused  time.Time // when the source last refused a session; zero after a login
-	refusal  string    // its error
+	refused time.Time // when the source last refused a session; zero after a login
+	refusal string    // its error
 	// pending is an earlier sample with commits that kingbus lacked. Under load, that is true of each new one.
 	pending sample
 	proof   primaryproxy.Proof
@@ -112,9 +114,9 @@ func (p *prover) Close() {
 
 // Prove implements primaryproxy.Prover.
 func (p *prover) Prove(ctx context.Context, held bool) primaryproxy.Proof {
-	p.loggedIn = false
+	p.loggedIn.Store(false)
 	proof := p.prove(ctx, held)
-	proof.Refusal, proof.LoggedIn = p.refusal, p.loggedIn
+	proof.Refusal, proof.LoggedIn = p.refusal, p.loggedIn.Load()
 	return proof
 }
 
@@ -244,7 +246,8 @@ func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
 		s, err = p.read(ctx)
 	}
 	if err == nil {
-		p.refused, p.refusal, p.loggedIn = time.Time{}, "", true
+		p.refused, p.refusal = time.Time{}, ""
+		p.loggedIn.Store(true)
 		if p.cfg.Watch != nil {
 			p.endWatch = p.cfg.Watch()
 		}

@@ -58,7 +58,7 @@ func (p *prover) ask(ctx context.Context) (needed gtid.Set, answered bool) {
 	p.questions.mu.Lock()
 	p.questions.next = nil
 	p.questions.mu.Unlock()
-	if p.conn.Client == nil {
+	if p.conn.Client == nil || p.loggedIn.Load() {
 		return needed, false
 	}
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)

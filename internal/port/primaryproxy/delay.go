@@ -94,6 +94,7 @@ func (c *connection) awaitTurn(r *request, piece []byte) error {
 	}
 	c.delays.noteIfSlow(arrived)
 	_, gone := lastReceived(c.client)
+	gone = gone || r.kind == bare // COM_QUIT behind a request, which also makes that request look recent
 	switch {
 	case gone && !r.before.changesNothing(piece):
 		c.withdraw(r, false)

@@ -113,6 +113,7 @@ func TestOwnStall(t *testing.T) {
 		"an old request":                {piece: write, stalled: true, age: lateTime + pulseEvery, want: errSkip},
 		"a client that has gone":        {piece: write, stalled: true, hangUp: true, want: errClientGone},
 		"a write before COM_QUIT":       {piece: both, stalled: true, hangUp: true, want: errClientGone},
+		"the same without a hang-up":    {piece: both, stalled: true, want: errClientGone},
 		"no wait for the last response": {piece: write, hangUp: true},
 	} {
 		l, open := listen(t), opened(t)
@@ -132,11 +133,35 @@ func TestOwnStall(t *testing.T) {
 			_ = client.Close()
 			_, _ = io.ReadAll(atNode)
 		}
-		if err := c.awaitTurn(&request{kind: ordinary}, tc.piece); !errors.Is(err, tc.want) {
+		if err := c.awaitTurn(&request{kind: c.dialogue.kindOf(tc.piece)}, tc.piece); !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", name, err, tc.want)
 		}
 	}
 	if f := (framing{}); !f.changesNothing(slices.Concat(packet(0x19, 5), quit)) || f.changesNothing(nil) {
 		t.Error("only the end of a session may pass for a client that has gone")
+	}
+}
+
+// TestShortWriteAfterCommit: a short statement is a clean-up only right after the COMMIT, or if it cannot commit.
+func TestShortWriteAfterCommit(t *testing.T) {
+	once := []string{autocommit, "BEGIN", longInsert, "COMMIT"}
+	for _, c := range []struct {
+		before []string
+		next   kind
+		after  time.Duration
+		waits  bool
+	}{
+		{once, short, time.Millisecond, true},
+		{once, short, 250 * time.Millisecond, false},
+		{once, toggles, 250 * time.Millisecond, true},
+		{payment, short, 250 * time.Millisecond, true},
+		{payment, toggles, 5 * time.Second, true},
+		{payment, ordinary, time.Millisecond, false},
+	} {
+		k := overTLS(emptyCertificate)
+		k.run(c.before...)
+		if k.mayWait(c.next, k.now+c.after) != c.waits {
+			t.Errorf("%+v", c)
+		}
 	}
 }

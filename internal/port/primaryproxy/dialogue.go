@@ -243,10 +243,15 @@ func (d *dialogue) dueBefore(k kind, m drainTime) bool {
 	return m.passed >= m.patience && (!d.cleansUp(k) || m.passed >= m.last) && d.due(m)
 }
 
-// mayWait reports whether a drain would take a request that has arrived at some time for the driver's clean-up.
+// mayWait reports whether a drain would take a request that has arrived at some time for the driver's clean-up. Any
+// short write has the length of one. So it must follow the COMMIT closely, unless autocommit is known to be off.
 func (d *dialogue) mayWait(k kind, arrived time.Duration) bool {
-	m := drainTime{schedule: pauseSchedule, now: arrived}
-	return d.expects(m) && (k == toggles || k == bare) || d.cleansUp(k) && arrived-d.silent < d.cleanUpTime(m)
+	m, harmless := drainTime{schedule: pauseSchedule, now: arrived}, k == toggles || k == bare
+	limit := d.cleanUpTime(m)
+	if !harmless && (!d.manual || d.toggled < sureToggles) {
+		limit = min(limit, tidyTime)
+	}
+	return harmless && d.expects(m) || d.cleansUp(k) && arrived-d.silent < limit
 }
 
 // cleanUpTime returns for how long a silence a clean-up may still come.
