@@ -46,7 +46,7 @@ func TestDespite(t *testing.T) {
 		{replay + " --to latest --dry-run --skip-gtid 0-1-5", plan("skip"), 0, ""},
 		{replay + " --to latest --despite all", plan("import"), cli.ExitUsage, ""},
 		{force, rebuild(`{"code": "skips_errors"}`), 1, force + " --despite skips_errors"},
-		{force, rebuild(""), 1, force + " --despite unverified_copy"},
+		{force, rebuild(`{"code": "unverified_copy"}`), 1, force + " --despite unverified_copy"},
 		{force + " --dry-run", rebuild(`{"code": "rows_differ", "accepted": true}`), 0, ""},
 		{"server rejoin db1", joined(`{"id": "crashed_relaxed"}`), cli.ExitDoubt, ""},
 		{"server rejoin db1 --despite crashed_relaxed", joined(`{"id": "crashed_relaxed"}`), 0, ""},

@@ -30,7 +30,7 @@ const startOrder = "" +
 	"marker of the port, primary, watch of the primary, " +
 	"end of orphaned sessions, list of forwarded sessions, end of dead connections, look at a refused source, " +
 	"readiness of the port, watch for events, logins for the next leader, leader placement, " +
-	"report of forwarded connections, admin, notifications, certificates, watch of the source, leadership"
+	"report of forwarded connections, admin, notifications, certificates, leadership"
 
 // TestStart: the parts start in their order, and each one has the others that it needs. The source closes all
 // connections.

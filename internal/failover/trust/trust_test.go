@@ -39,7 +39,7 @@ func (k plainKeeper) ChangeSettings(_ context.Context, _ uint64, values map[stri
 func trustFor(mode wire.TLSMode, ca string) *Verifier {
 	src := config.Source{Host: "db1", Port: 1, TLS: mode, TLSFiles: wire.TLSFiles{CA: ca}}
 	l := &logins.Logins{Settings: &config.Config{Source: src}, Following: logins.NewCurrent()}
-	l.TLS = func() (variable.SourceTLS, bool) { return variable.SourceTLS(mode.String()), false }
+	l.TLS = func() variable.SourceTLS { return variable.SourceTLS(mode.String()) }
 	l.Following.Replace(&logins.Following{Source: src})
 	c := &ownCluster{logins: l}
 	l.Follow = follow.NewStore(plainKeeper{values: map[string]json.RawMessage{}}, true, nil).In(c)
