@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"kingbus/internal/base/budget"
 	"kingbus/internal/mysql/binlog"
@@ -39,6 +40,7 @@ func TestFrames(t *testing.T) {
 		}
 		plain, framed := &scantest.Binlog{Files: files}, &scantest.Binlog{Files: files, Frame: 1}
 		req := Request{Filter: search.Filter{Tables: []string{"rare,other"}, Kinds: []string{"delete"}}, DryRun: true}
+		req.Filter.Until = time.Unix(100, 0) // otherwise, each plan ends at its own time
 		got, want := planOf(t, framed, req), planOf(t, plain, req)
 		if got != want || framed.Read > plain.Read/10 {
 			t.Errorf("%s: %d of %d bytes were read:\n%s\nwant\n%s", later, framed.Read, plain.Read, got, want)
