@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
-	"time"
 
 	"kingbus/internal/base/budget"
 	"kingbus/internal/mysql/binlog"
@@ -40,7 +39,6 @@ func TestFrames(t *testing.T) {
 		}
 		plain, framed := &scantest.Binlog{Files: files}, &scantest.Binlog{Files: files, Frame: 1}
 		req := Request{Filter: search.Filter{Tables: []string{"rare,other"}, Kinds: []string{"delete"}}, DryRun: true}
-		req.Filter.Until = time.Unix(100, 0) // otherwise, each plan ends at its own time
 		got, want := planOf(t, framed, req), planOf(t, plain, req)
 		if got != want || framed.Read > plain.Read/10 {
 			t.Errorf("%s: %d of %d bytes were read:\n%s\nwant\n%s", later, framed.Read, plain.Read, got, want)
@@ -67,6 +65,9 @@ func planOf(t *testing.T, b *scantest.Binlog, req Request) string {
 	err := u.Run(t.Context(), req, func(l Line) error {
 		if l.Progress != nil {
 			return nil
+		}
+		if l.Plan != nil {
+			l.Plan.Range = nil // it ends at the time of the run
 		}
 		return json.NewEncoder(&out).Encode(l)
 	})
