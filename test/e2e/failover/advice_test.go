@@ -218,10 +218,12 @@ func (x *advised) returnEmpty(withAccount bool) {
 func (x *advised) loadForeignDump() {
 	other := mysqltest.Start(x.T, mysqltest.Options{Name: "other", Own: true})
 	createDBA(x.T, other)
-	// A replica of MySQL crashes if it reads its list for connection failover while the dump has dropped that table.
+	// A replica of MySQL crashes if it reads its list for connection failover while the dump has dropped that table,
+	// or the table with its version, which the replica opens together with it.
 	const list = "--ignore-table=mysql.replication_asynchronous_connection_failover"
+	const version = "--ignore-table=mysql.replication_group_configuration_version"
 	dump, err := other.Tool(x.Context(), "mysqldump", "--socket="+other.Socket, "--user=root", "--all-databases",
-		"--set-gtid-purged=OFF", list, list+"_managed").Output()
+		"--set-gtid-purged=OFF", list, list+"_managed", version).Output()
 	if err != nil {
 		x.Fatal(err)
 	}
