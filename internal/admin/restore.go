@@ -112,7 +112,7 @@ func (s *Server) restore(
 	if err != nil {
 		return restore.Progress{}, "", err
 	}
-	how.Doubts = ask.Doubts
+	how.Doubts, how.JudgeAfter = ask.Doubts, ask.JudgeAfter
 	far, err := s.cfg.Restore.Step(accepting(ctx, ask.Server), server, ask.End, how, ask.Begin)
 	what := ""
 	if ask.Begin || far.Done {

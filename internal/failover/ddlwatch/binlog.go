@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"kingbus/internal/base/notify"
@@ -13,6 +14,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/settings/account"
 	"kingbus/internal/storage/history"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
@@ -31,18 +33,18 @@ const (
 // reading is the progress of one leader.
 type reading struct {
 	Watcher
-	tables tables
+	// follower has seen the binlog of this history.
+	follower scan.Follower
+	history  int
 	// at is the boundary up to which the binlog is read. stored is the one that the settings have had since kept.
 	at, stored binlog.Position
 	kept       time.Time
 	// last is the latest step of a migration. live means that the leader has once reached the end of the binlog.
 	last Migration
 	live bool
-	// replaces means that the source can have the bug of scan.Replaces.
-	replaces bool
-	// children are the foreign keys that a server has shown when the binlog ended at childrenAt, or nil.
-	children   instance.Children
-	childrenAt binlog.Position
+	// definitions has what the servers have shown since the binlog ended at definitionsAt, or is nil.
+	definitions   *instance.Definitions
+	definitionsAt binlog.Position
 }
 
 // Migration is a statement for which scan.Statement.Migrates holds.
@@ -106,7 +108,7 @@ func (w Watcher) watchBinlog(ctx context.Context) {
 // catchUp reads up to the end of the binlog.
 func (r *reading) catchUp(ctx context.Context) error {
 	if len(r.Fleet.Now().Managed()) < 2 { // a later replica brings the doubts of its restore
-		r.at, r.tables = binlog.Position{}, tables{}
+		r.at, r.follower = binlog.Position{}, scan.Follower{}
 		if err := r.keep(ctx, nil); err != nil || !r.awaitReplicas(ctx) {
 			return err
 		}
@@ -121,7 +123,7 @@ func (r *reading) catchUp(ctx context.Context) error {
 	}
 	if errors.Is(err, stream.ErrNoFile) || errors.Is(err, stream.ErrPurged) || errors.Is(err, stream.ErrPurgedAway) {
 		if files := r.Binlog.Status().Files; len(files) > 0 && files.Index(r.at.File) < 0 {
-			r.at, r.tables = binlog.Position{File: files[0].Name, Pos: binlog.MagicSize}, tables{}
+			r.at, r.follower = binlog.Position{File: files[0].Name, Pos: binlog.MagicSize}, scan.Follower{}
 			err = r.read(ctx, end) // the last leader has usually read the purged part
 		}
 	}
@@ -138,10 +140,8 @@ func (r *reading) read(ctx context.Context, end binlog.Position) error {
 		return err
 	}
 	defer in.Close()
-	source := r.Fleet.Stream.Status().Source
-	r.tables.lower, r.replaces = source.Variables["lower_case_table_names"] == "1", scan.HasReplaces(source.Version)
-	in.Until, in.MaxEvent = end, 2*scan.MaxStatement
-	for {
+	in.Until, in.MaxEvent, in.NoTables = end, scan.MaxFollowedEvent, true
+	for file := ""; ; {
 		tx, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			r.at = end
@@ -151,53 +151,72 @@ func (r *reading) read(ctx context.Context, end binlog.Position) error {
 			return err
 		}
 		r.at = tx.Position
+		if file != r.at.File {
+			file = r.at.File
+			r.configure()
+		}
 		ddl, err := r.events(in, tx)
-		if err == nil && ddl != nil {
-			if err = r.note(ctx, tx, ddl); err != nil {
-				r.at, r.tables = tx.Position, tables{} // r.tables has seen the statement, and must not see it twice
-			}
+		if err == nil {
+			err = r.note(ctx, tx, ddl)
 		}
 		if err != nil {
+			r.at, r.follower = tx.Position, scan.Follower{} // it has seen the events, and must not see them twice
 			return err
 		}
 	}
 }
 
-// events returns what a transaction means for the suspect tables, or nil. It reads rows events only while it knows
-// empty tables, or looks for a REPLACE.
-func (r *reading) events(in *scan.Reader, tx *scan.Transaction) (ddl *step, _ error) {
-	var replaces scan.Replaces
+// configure prepares the follower for the present file. In a new history, the tables can have any rows and keys.
+func (r *reading) configure() {
+	now := r.Fleet.Stream.Status()
+	if h := now.Histories.Of(r.at.File); h != r.history {
+		r.history, r.follower, r.definitions = h, scan.Follower{}, nil
+	}
+	f := &r.follower
+	f.Lower, f.Hidden = now.Source.Variables["lower_case_table_names"] == "1", r.hidden
+	f.Replaces = scan.HasReplaces(now.Source.Version)
+}
+
+// hidden reports whether a table is in hidden-statement-tables, or in the database mysql, which no comparison reads.
+func (r *reading) hidden(n lexer.TableName) bool {
+	// Package variable has checked the list.
+	listed, _ := account.ParseTableGrants(r.Fleet.Host.Variables().HiddenStatementTables)
+	return n.Schema == "mysql" || slices.ContainsFunc(listed, func(g account.TableGrant) bool {
+		if r.follower.Lower {
+			g.Database, g.Table = strings.ToLower(g.Database), strings.ToLower(g.Table)
+		}
+		return g.Database == n.Schema && g.Table == n.Table
+	})
+}
+
+// events gives the follower a transaction. It returns the effect of its DDL on tables, which is usually zero.
+func (r *reading) events(in *scan.Reader, tx *scan.Transaction) (ddl scan.Effect, _ error) {
 	for {
-		in.NoTables = len(r.tables.empty) == 0 && !r.replaces
 		e, err := in.Event()
-		switch {
-		case errors.Is(err, io.EOF):
+		if errors.Is(err, io.EOF) {
 			return ddl, nil
-		case err != nil:
-			return nil, err
-		case e.Table != nil:
-			r.tables.write(lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}, tx.Time)
-			if parent, replaced := replaces.Next(e); replaced {
-				ddl = ddl.withReplaced(parent)
-			}
-		case e.Statement != nil && !e.Statement.Comment:
-			if s := r.tables.follow(e.Statement, tx.Time); s != nil {
-				ddl = s
-				r.noteMigration(e.Statement, s, tx)
-				if s.Kind == scan.DDL && !r.childrenAt.After(tx.Position) {
-					r.children = nil
-				}
-			}
-		case e.Change != "" && ddl == nil:
-			return nil, nil
+		}
+		if err != nil {
+			return ddl, err
+		}
+		effect := r.follower.Event(tx, e)
+		if effect == nil {
+			continue
+		}
+		if len(effect.Tables) > 0 {
+			ddl = *effect
+		}
+		migrates := e.Statement.Migrates()
+		if migrates {
+			r.noteMigration(e.Statement, effect, tx)
+		}
+		if (migrates || effect.Kind == scan.DDL && len(effect.Tables) > 0) && !r.definitionsAt.After(tx.Position) {
+			r.definitions = nil
 		}
 	}
 }
 
-func (r *reading) noteMigration(s *scan.Statement, ddl *step, tx *scan.Transaction) {
-	if !s.Migrates() {
-		return
-	}
+func (r *reading) noteMigration(s *scan.Statement, ddl *scan.Effect, tx *scan.Transaction) {
 	r.last = Migration{At: time.Now(), Text: s.Type()}
 	if !r.live && tx.Time.Before(r.last.At) {
 		r.last.At = tx.Time
@@ -209,43 +228,25 @@ func (r *reading) noteMigration(s *scan.Statement, ddl *step, tx *scan.Transacti
 }
 
 // note stores what a transaction means for the suspect tables, if that is anything.
-func (r *reading) note(ctx context.Context, tx *scan.Transaction, ddl *step) error {
+func (r *reading) note(ctx context.Context, tx *scan.Transaction, ddl scan.Effect) error {
+	suspects, err := r.follower.Take(ctx, r.knownDefinitions())
+	if err != nil || len(suspects)+len(ddl.Tables) == 0 {
+		return err
+	}
 	source, _ := r.Fleet.LastSource() // without one, each server is a replica
-	for _, s := range r.Fleet.Now().Managed() {
+	now := r.Fleet.Now()
+	for _, s := range now.Managed() {
 		if history.Writes(s.UUID, tx.GTID.SID) { // it may have been replaced before a leader has read this
 			source = s
 		}
 	}
-	if err := r.judgeNumbered(ctx, ddl); err != nil {
-		return err
-	}
-	if err := r.judgeReplaced(ctx, ddl, source); err != nil {
-		return err
-	}
-	if ddl.why == "" && !ddl.concerns(r.Fleet.Now().Wrong) {
+	found := causeOf(tx, source.Name, suspects)
+	if !found.isNews(now, time.Now()) && !concerns(ddl, now.Wrong) {
 		return nil
 	}
 	r.at = tx.End
 	return r.keep(ctx, func(now *roster.Roster, t distrust.Table, at time.Time) distrust.Table {
-		since := slices.MinFunc([]time.Time{tx.Time, at}, time.Time.Compare) // a session can set any timestamp
-		t = ddl.move(t, at)
-		for _, s := range now.Managed() {
-			if ddl.why == "" || s.Name == source.Name {
-				continue
-			}
-			recurs := false
-			if len(ddl.replaced) > 0 {
-				t, recurs = t.Recur(ddl.covers(s.UUID), at.Add(recurTime))
-			}
-			if !recurs {
-				t = t.Suspect(distrust.Record{
-					Reason: distrust.OwnValues, UUID: s.UUID, Server: s.Name, Scope: ddl.suspect, Since: since,
-					Origin: tx.GTID.String() + " " + s.UUID,
-					Text:   "the statement in " + tx.GTID.String() + " " + ddl.why,
-				}, at)
-			}
-		}
-		return t
+		return found.add(now, move(ddl, t, at), at)
 	})
 }
 

@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/settings/variable"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
 	"kingbus/test/kit/binlogtest"
@@ -35,6 +36,10 @@ type host struct {
 
 func (h host) Source() string { return h.source }
 
+func (host) Variables() variable.Values {
+	return variable.Values{HiddenStatementTables: "percona.checksums"}
+}
+
 // site is a cluster that manages the source db1 and the replica r1.
 type site struct {
 	*testing.T
@@ -47,7 +52,8 @@ type site struct {
 	queries int
 }
 
-// server has the primary key of d.t, the table d.keyless, and the cascades from d.p to d.c to d.g.
+// server has the primary key of d.t, the table d.keyless, a trigger of d.audited, and the cascades from d.p to d.c
+// to d.g.
 type server struct {
 	mysqlctl.Client
 	site *site
@@ -61,10 +67,14 @@ func (c server) Query(_ context.Context, sql string) (*wire.Result, error) {
 	switch {
 	case strings.Contains(sql, "referential_constraints"):
 		found = [][]string{{"d", "c", "d", "p"}, {"d", "g", "d", "c"}}
+	case strings.Contains(sql, "triggers") && strings.HasSuffix(sql, "'audited'"):
+		return instancetest.Result([]string{"db", "name", "kind", "body"},
+			[][]string{{"d", "note", "UPDATE", "SET NEW.at = SYSDATE()"}}), nil
+	case strings.Contains(sql, "triggers"), strings.Contains(sql, "column_default"):
 	case strings.HasSuffix(sql, "'t'"):
-		found = [][]string{{"id", "", "", ""}, {"PRIMARY", "", "", ""}}
+		found = [][]string{{"", "id", "", ""}, {"", "PRIMARY", "", ""}}
 	case strings.HasSuffix(sql, "'keyless'"):
-		found = [][]string{{"id", "", "", ""}}
+		found = [][]string{{"", "id", "", ""}}
 	}
 	return instancetest.Result([]string{"db", "name", "parent_db", "parent"}, found), nil
 }
@@ -88,7 +98,7 @@ func newSite(t *testing.T) *site {
 			t.Fatal(err)
 		}
 	}
-	s.write("DO 1")
+	s.write("FLUSH TABLES")
 	s.lead()
 	return s
 }
@@ -125,6 +135,9 @@ func (s *site) lead() string {
 	var names []string
 	for _, r := range s.Fleet.Now().Wrong.Open(replicaUUID) {
 		names = append(names, r.Tables...)
+		if r.More {
+			names = append(names, "more")
+		}
 	}
 	return strings.Join(names, " ")
 }
@@ -155,6 +168,15 @@ func TestSuspectTables(t *testing.T) {
 		"ALTER TABLE t" + modify + "; ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (id, v)":              "",
 		"ALTER TABLE t" + modify + "; DROP TABLE t; RENAME TABLE u TO t; ALTER TABLE t ADD PRIMARY KEY (v)": "",
 		"CREATE TABLE keyless (id INT, KEY (id)); ALTER TABLE keyless" + modify:                             "",
+
+		"ALTER TABLE keyless DROP PRIMARY KEY," + modify + ", ADD PRIMARY KEY (id)": "",
+		"ALTER TABLE t" + modify + ", ADD KEY (id)":                                 "",
+
+		"UPDATE t SET v = UUID(); RENAME TABLE t TO u": "d.u",
+		"UPDATE t SET v = 1; DELETE FROM audited":      "",
+		"UPDATE audited SET v = 1":                     "d.audited more",
+		"SELECT f()":                                   "more",
+		"REPLACE INTO percona.checksums SELECT * FROM t; UPDATE mysql.beat SET v = SYSDATE()": "",
 
 		"REPLACE p":                      "d.c d.g",
 		"REPLACE c; RENAME TABLE g TO h": "d.h",
@@ -200,6 +222,30 @@ func TestReplaces(t *testing.T) {
 		s.write("ALTER TABLE u ADD FOREIGN KEY (v) REFERENCES x (id); REPLACE x")
 		if err := r.catchUp(t.Context()); err != nil || s.queries != 2 {
 			t.Errorf("%d queries after new DDL: %v", s.queries, err)
+		}
+	})
+}
+
+// TestRepeatedStatement: a statement in statement format is a recurring cause, and its repetitions cost neither a
+// query nor a change of the settings.
+func TestRepeatedStatement(t *testing.T) {
+	historytest.InBubble(t, func(t *testing.T) {
+		s := newSite(t)
+		r := s.newReading()
+		read := func() []distrust.Record {
+			s.write("UPDATE t SET v = UUID(); UPDATE t SET v = UUID()")
+			if err := r.catchUp(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			return s.Fleet.Now().Wrong.Records
+		}
+		first, queries := read(), s.queries
+		if len(first) != 1 || !first[0].Recurs.After(time.Now()) || !strings.Contains(first[0].Text, "uses UUID()") {
+			t.Errorf("got %+v", first)
+		}
+		time.Sleep(time.Second)
+		if second := read(); !reflect.DeepEqual(first, second) || s.queries != queries {
+			t.Errorf("got %+v, after %d more queries", second, s.queries-queries)
 		}
 	})
 }

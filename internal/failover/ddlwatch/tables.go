@@ -5,198 +5,126 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health/distrust"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
 )
 
-// DDL cannot give an empty table any values. That case is common: a new installation runs all its migrations, and an
-// online schema change alters its copy before it fills it.
+// This file turns the results of a scan.Follower into changes of the records of package distrust. It does no I/O.
 
-const (
-	// emptyTime is how long a table is remembered as empty, because the names in rows events cost time meanwhile.
-	emptyTime = time.Hour
-	maxEmpty  = 10_000
-)
+// recurTime is for how long one change of the settings covers the repetitions of a change of rows. A comparison must
+// begin after that time, so the advice of health.SuspectTables names it.
+const recurTime = time.Minute
 
-// tables follows the statements of the binlog. It does no I/O.
-type tables struct {
-	// empty has the tables that have got no rows since they were created or truncated. last is when it has got one.
-	empty map[lexer.TableName]bool
-	last  time.Time
-	// numbered has the tables with rows whose AUTO_INCREMENT column was defined again, and that are not suspect.
-	// A server is ahead of the binlog, so a later statement may have added the primary key that it has shown.
-	numbered map[lexer.TableName]bool
-	// lower means that the servers store all names in lower case.
-	lower bool
+// cause is why a transaction makes tables of each replica suspect. Its scope is empty if it does not.
+type cause struct {
+	scope distrust.Scope
+	// gtid is that of the transaction, and source the name of the server that has committed it.
+	gtid, source string
+	text         string
+	since        time.Time
+	// recurs means that an application may repeat the transaction all day.
+	recurs bool
 }
 
-// step is what one transaction means for the suspect tables.
-type step struct {
-	scan.Effect
-	// why is the result of Unrepeatable if the statement makes the tables in suspect so, or else "".
-	why     string
-	suspect distrust.Scope
-	// numbered are suspect if they have no primary key, and the children of replaced are. Only a server knows that.
-	numbered, replaced []lexer.TableName
+func causeOf(tx *scan.Transaction, source string, suspects scan.Suspects) cause {
+	if len(suspects) == 0 {
+		return cause{}
+	}
+	first := suspects[0]
+	c := cause{
+		gtid: tx.GTID.String(), source: source, text: "the statement in " + first.GTIDs[0] + " " + first.Why,
+		since: first.Time, recurs: true,
+	}
+	for _, x := range suspects {
+		c.scope, c.recurs = c.scope.Join(scopeOf(x.Tables, x.More)), c.recurs && x.Recurs
+	}
+	return c
 }
 
-// withReplaced returns the step with another replaced table. s may be nil.
-func (s *step) withReplaced(parent lexer.TableName) *step {
-	if s == nil {
-		s = new(step)
-	}
-	if !slices.Contains(s.replaced, parent) {
-		s.replaced = append(s.replaced, parent)
-	}
-	return s
+// replicas returns the servers that get the suspect tables.
+func (c cause) replicas(now *roster.Roster) []mysqlctl.Server {
+	return slices.DeleteFunc(slices.Clone(now.Managed()), func(s mysqlctl.Server) bool {
+		return c.scope.Empty() || s.Name == c.source
+	})
 }
 
-const numbersKeyless = "has defined AUTO_INCREMENT in a table without a primary key, or follows such a statement"
-
-// followNumbering completes a step that is not suspect by itself. It needs the empty tables from before the step.
-func (t *tables) followNumbering(s *scan.Statement, out *step) {
-	if len(out.Tables) == 0 || out.why != "" {
-		return
-	}
-	if t.numbered == nil || len(t.numbered) >= maxEmpty {
-		t.numbered = map[lexer.TableName]bool{}
-	}
-	name, n := folded(out.Tables[0]), s.Numbering()
-	switch {
-	case out.Drops:
-		for _, dropped := range out.Tables {
-			delete(t.numbered, folded(dropped))
-		}
-	case n.DropsPrimary, t.empty[name]:
-		delete(t.numbered, name)
-	case n.AddsPrimary && (n.Defines || t.numbered[name]):
-		delete(t.numbered, name)
-		out.why = numbersKeyless
-	case n.Defines:
-		t.numbered[name], out.numbered = true, []lexer.TableName{out.Tables[0]}
-	}
-	for _, m := range out.Moves {
-		if out.Renames && t.numbered[folded(m.From)] { // the server may no longer have known the former name
-			delete(t.numbered, folded(m.From))
-			t.numbered[folded(m.To)], out.numbered = true, append(out.numbered, m.To)
-		}
-	}
+// repeats returns a test for the records of a server that already have the tables of a recurring cause.
+func (c cause) repeats(uuid string) func(distrust.Record) bool {
+	return func(x distrust.Record) bool { return c.recurs && follows(x) && x.IsOf(uuid) && x.Covers(c.scope) }
 }
 
-// write notes that a table has got rows.
-func (t *tables) write(n lexer.TableName, at time.Time) {
-	if len(t.empty) == 0 {
-		return
-	}
-	delete(t.empty, folded(n))
-	if at.Sub(t.last) > emptyTime {
-		t.empty = nil
-	}
+// isNews reports whether add has to be stored. It need not while the record of each replica expects the repetition.
+func (c cause) isNews(now *roster.Roster, at time.Time) bool {
+	return slices.ContainsFunc(c.replicas(now), func(s mysqlctl.Server) bool {
+		return !slices.ContainsFunc(now.Wrong.Records, func(x distrust.Record) bool {
+			return c.repeats(s.UUID)(x) && x.Recurs.After(at)
+		})
+	})
 }
 
-// folded lets a statement in another case end the emptiness, because servers can ignore the case.
-func folded(n lexer.TableName) lexer.TableName {
-	return lexer.TableName{Schema: strings.ToLower(n.Schema), Table: strings.ToLower(n.Table)}
-}
-
-// follow takes the next statement. It returns nil unless that is DDL or TRUNCATE.
-func (t *tables) follow(s *scan.Statement, at time.Time) *step {
-	e := s.Effect()
-	if t.lower {
-		for i, n := range e.Tables {
-			e.Tables[i] = folded(n)
-		}
-		for i, m := range e.Moves {
-			e.Moves[i] = scan.Move{From: folded(m.From), To: folded(m.To)}
+// add returns the table in which each replica has the suspect tables.
+func (c cause) add(now *roster.Roster, t distrust.Table, at time.Time) distrust.Table {
+	since := slices.MinFunc([]time.Time{c.since, at}, time.Time.Compare) // a session can set any timestamp
+	for _, s := range c.replicas(now) {
+		var repeated bool
+		if t, repeated = t.Recur(c.repeats(s.UUID), at.Add(recurTime)); !repeated {
+			t = t.Suspect(distrust.Record{
+				Reason: distrust.OwnValues, UUID: s.UUID, Server: s.Name, Scope: c.scope, Since: since,
+				Origin: c.gtid + " " + s.UUID, Text: c.text,
+			}, at)
 		}
 	}
-	if e.Unknown {
-		t.empty = nil
-	}
-	if e.Kind != scan.DDL && e.Kind != scan.Truncate {
-		for _, n := range e.Tables {
-			t.write(n, at)
-		}
-		return nil
-	}
-	out := &step{Effect: e, why: s.Unrepeatable(false)}
-	if imports, _ := s.UsesFiles(); out.why != "" && t.empty[folded(e.Tables[0])] && !imports && !e.Drops {
-		out.why = ""
-	}
-	t.followNumbering(s, out)
-	if out.why != "" {
-		name := e.Tables[len(e.Tables)-1] // ALTER TABLE can also rename it
-		out.suspect = distrust.Scope{Tables: []string{nameOf(name)}, More: e.Unknown}
-	}
-	var empty []lexer.TableName
-	for _, m := range e.Moves {
-		if e.Renames && t.empty[folded(m.From)] {
-			empty = append(empty, m.To)
-		}
-	}
-	if s.LeavesEmpty() {
-		empty = e.Tables
-	}
-	if len(e.Moves) > 0 || e.Drops || out.why != "" {
-		for _, n := range e.Tables {
-			delete(t.empty, folded(n))
-		}
-	}
-	for _, n := range empty {
-		t.add(n, at)
-	}
-	return out
-}
-
-func (t *tables) add(n lexer.TableName, at time.Time) {
-	if t.empty == nil || len(t.empty) >= maxEmpty {
-		t.empty = map[lexer.TableName]bool{}
-	}
-	t.empty[folded(n)], t.last = true, at
+	return t
 }
 
 func nameOf(n lexer.TableName) string { return n.Schema + "." + n.Table }
+
+func scopeOf(tables []lexer.TableName, more bool) distrust.Scope {
+	s := distrust.Scope{More: more}
+	for _, name := range tables {
+		s.Tables = append(s.Tables, nameOf(name))
+	}
+	return s
+}
 
 // follows reports whether the tables of a record follow DDL.
 func follows(r distrust.Record) bool { return r.Open() && r.Reason == distrust.OwnValues }
 
 // concerns reports whether move changes a table.
-func (s *step) concerns(t distrust.Table) bool {
+func concerns(ddl scan.Effect, t distrust.Table) bool {
 	return slices.ContainsFunc(t.Records, func(r distrust.Record) bool {
-		added, ended := s.changes(r.Scope)
-		return follows(r) && len(added.Tables)+len(ended.Tables) > 0
+		if !follows(r) {
+			return false
+		}
+		added, ended := changes(ddl, r.Scope)
+		return len(added.Tables)+len(ended.Tables) > 0
 	})
 }
 
 // changes returns the tables that get the rows of a scope, and those that lose them.
-func (s *step) changes(of distrust.Scope) (added, ended distrust.Scope) {
-	for _, m := range s.Moves {
-		if slices.Contains(of.Tables, nameOf(m.From)) {
-			added.Tables = append(added.Tables, nameOf(m.To))
-			if s.Renames { // a table keeps its other partitions
-				ended.Tables = append(ended.Tables, nameOf(m.From))
+func changes(ddl scan.Effect, of distrust.Scope) (added, ended distrust.Scope) {
+	var named []lexer.TableName // a scope has no quotes, so only the statement shows where a schema ends
+	for _, name := range of.Tables {
+		for _, n := range ddl.Tables {
+			if table, within := strings.CutPrefix(name, n.Schema+"."); within && (n.Table == "" || n.Table == table) {
+				named = append(named, lexer.TableName{Schema: n.Schema, Table: table})
 			}
 		}
 	}
-	for _, name := range of.Tables {
-		named := func(n lexer.TableName) bool {
-			return name == nameOf(n) || n.Table == "" && strings.HasPrefix(name, nameOf(n))
-		}
-		if s.Drops && !s.Unknown && s.Object != scan.OtherObject && slices.ContainsFunc(s.Tables, named) {
-			ended.Tables = append(ended.Tables, name)
-		}
-	}
-	return added, ended.Without(added) // two suspect tables can swap their names
+	before, after := scopeOf(named, false), scopeOf(ddl.After(named), false)
+	return after.Without(before), before.Without(after)
 }
 
 // move returns the table in which the suspect tables have their new names, and those without their rows have ended.
-func (s *step) move(t distrust.Table, now time.Time) distrust.Table {
+func move(ddl scan.Effect, t distrust.Table, now time.Time) distrust.Table {
 	for _, r := range t.Records {
 		if !follows(r) {
 			continue
 		}
-		added, ended := s.changes(r.Scope)
+		added, ended := changes(ddl, r.Scope)
 		t.Records = slices.Clone(t.Records)
 		i := slices.IndexFunc(t.Records, func(x distrust.Record) bool { return x.Open() && x.ID == r.ID })
 		t.Records[i].Scope = r.Join(added)

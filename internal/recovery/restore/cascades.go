@@ -7,11 +7,9 @@ import (
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/storage/archive/tablelist"
 	"kingbus/internal/storage/scan"
 )
 
@@ -55,58 +53,10 @@ func unlessRefused(err error) error {
 
 type children = instance.Children
 
-// readChildren adds the keys of a server to known, if the source can have the bug that replacedParents looks for.
+// readChildren adds the keys of a server to known, if the source can have the bug of scan.Replaces.
 func (g Goal) readChildren(ctx context.Context, c mysqlctl.Conn, known children) error {
 	if !scan.HasReplaces(g.r.Binlog.Status().Source.Version) {
 		return nil
 	}
 	return known.Read(ctx, c)
-}
-
-// replacedParents returns the doubts about each REPLACE of a parent after a backup: see scan.Replaces. The search skips
-// the parts of the archive in which no parent has both a deletion and an insertion.
-func (g Goal) replacedParents(ctx context.Context, backup gtid.Set, keys children) (doubts Doubts, err error) {
-	if len(keys) == 0 {
-		return nil, nil
-	}
-	sieve := &scan.Sieve{Binlog: indexed{g.r.Binlog}, Needs: func(f *scan.Frame) bool {
-		const both = tablelist.Deletes | tablelist.Inserts
-		for name, changes := range f.Tables() {
-			if changes&both == both && keys[name] != nil {
-				return true
-			}
-		}
-		return false
-	}}
-	var found suspects
-	report := g.reporter(ctx)
-	err = g.eachLackingIn(ctx, sieve, backup, func(in *scan.Reader, tx *scan.Transaction) (bool, error) {
-		report(tx.Position)
-		in.NoTables = false
-		var replaces scan.Replaces
-		return true, eachEvent(in, func(e *scan.Event) {
-			if name, replaced := replaces.Next(e); replaced && keys[name] != nil {
-				found.add(scan.Effect{Tables: keys.Below(name)}, tx.GTID, "REPLACE")
-			}
-		})
-	})
-	for _, x := range found {
-		doubts = append(doubts, Doubt{Kind: "replace", GTIDs: x.gtids, Tables: x.tables, Text: fmt.Sprintf(
-			"%s may lack rows or references, because %s has replaced a parent. MySQL 9.7 keeps the children at the "+
-				"source, but a replay or a replica deletes them, or sets them to NULL. Use a later backup of the "+
-				"source, or take them from a restore with --before-gtid %s", x.names(), some(x.gtids), x.gtids[0])})
-	}
-	if err != nil && ctx.Err() == nil { // the replay shows whether the binlog is really lost
-		doubts.Add("replace", "it is unknown whether a REPLACE has cost child rows: "+err.Error())
-		err = nil
-	}
-	return doubts, err
-}
-
-// doubtReplaces is replacedParents for the keys in known, and for those that a server has now.
-func (g Goal) doubtReplaces(ctx context.Context, c mysqlctl.Conn, backup gtid.Set, known children) (Doubts, error) {
-	if err := g.readChildren(ctx, c, known); err != nil {
-		return nil, err
-	}
-	return g.replacedParents(ctx, backup, known)
 }

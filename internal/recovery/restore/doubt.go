@@ -39,6 +39,14 @@ func (d *Doubts) Add(kind string, texts ...string) {
 	}
 }
 
+// With returns the list with those of some doubts whose texts it lacks.
+func (d Doubts) With(more Doubts) Doubts {
+	texts := d.Texts()
+	return slices.Concat(d, slices.DeleteFunc(slices.Clone(more), func(doubt Doubt) bool {
+		return slices.Contains(texts, doubt.Text)
+	}))
+}
+
 // Texts returns the text of each doubt.
 func (d Doubts) Texts() (texts []string) {
 	for _, doubt := range d {

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
@@ -21,7 +20,7 @@ const RebuildFulltext = "drop all FULLTEXT indexes of the table, and add each in
 // rebuild of the table. The binlog does not have those variables.
 type fulltexts struct {
 	tables []lexer.TableName // that have such an index, or have had one
-	built  suspects
+	built  scan.Suspects
 }
 
 // fulltextTables returns the tables of a server that have a FULLTEXT index.
@@ -56,7 +55,7 @@ func (f *fulltexts) builtBy(s *scan.Statement) []lexer.TableName {
 // needs reports whether follow has to see the statements of a frame.
 func (f *fulltexts) needs(frame *scan.Frame) bool {
 	for s := range frame.Statements() {
-		if len(f.builtBy(s)) > 0 || slices.ContainsFunc(f.tables, targetOf(s.Effect())) {
+		if len(f.builtBy(s)) > 0 || slices.ContainsFunc(f.tables, s.Effect().Names) {
 			return true
 		}
 	}
@@ -64,46 +63,30 @@ func (f *fulltexts) needs(frame *scan.Frame) bool {
 }
 
 // follow takes the next statement.
-func (f *fulltexts) follow(s *scan.Statement, id gtid.GTID) {
+func (f *fulltexts) follow(s *scan.Statement, tx *scan.Transaction) {
 	e, built := s.Effect(), f.builtBy(s)
 	if len(built) > 0 {
-		f.built.add(scan.Effect{Tables: built}, id, "builds")
+		f.built.Add(scan.SuspectOf(tx, "builds a FULLTEXT index", built...))
 	}
 	f.tables = append(f.tables, slices.DeleteFunc(slices.Clone(built), func(n lexer.TableName) bool {
 		return slices.Contains(f.tables, n)
 	})...)
-	switch {
-	case len(e.Moves) > 0: // these are whole tables, because one with partitions has no such index
-		f.tables = renamed(f.tables, e.Moves)
-		for _, x := range f.built {
-			x.tables = renamed(x.tables, e.Moves)
-		}
-	case len(built) == 0 || !e.Drops:
-		f.built.move(e)
+	if len(e.Moves) > 0 { // these are whole tables, because one with partitions has no such index
+		f.tables = e.After(f.tables)
 	}
-}
-
-// renamed returns the names of some tables after a statement. If only the case differs, both names count.
-func renamed(tables []lexer.TableName, moves []scan.Move) (after []lexer.TableName) {
-	after = slices.DeleteFunc(slices.Clone(tables), func(n lexer.TableName) bool {
-		return slices.ContainsFunc(moves, func(m scan.Move) bool { return m.From == n })
-	})
-	for _, m := range moves {
-		if (scan.Effect{Tables: tables}).Touches(m.From.Schema, m.From.Table) && !slices.Contains(after, m.To) {
-			after = append(after, m.To)
-		}
+	if len(built) == 0 || !e.Drops {
+		f.built.Move(e)
 	}
-	return after
 }
 
 // doubts returns remarks: see Doubts.Split. Ordinary migrations build such indexes, few sessions choose their own
 // stopwords, and each replica has the same index as the replay.
 func (f *fulltexts) doubts() (all Doubts) {
 	for _, x := range f.built {
-		all = append(all, Doubt{GTIDs: x.gtids, Tables: x.tables, Text: fmt.Sprintf(
+		all = append(all, Doubt{GTIDs: x.GTIDs, Tables: tablesOf(x), Text: fmt.Sprintf(
 			"a FULLTEXT index of %s may find other rows, because %s may have built it, and the binlog lacks the "+
 				"stopwords of that session. If it had its own innodb_ft_enable_stopword or "+
-				"innodb_ft_user_stopword_table, set the same, %s", x.names(), x.gtids[0], RebuildFulltext)})
+				"innodb_ft_user_stopword_table, set the same, %s", namesOf(x), x.GTIDs[0], RebuildFulltext)})
 	}
 	return all
 }

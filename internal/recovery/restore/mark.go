@@ -25,9 +25,14 @@ func mark(ctx context.Context, c mysqlctl.Conn, doubts []doubtmark.Doubt) (warni
 		err = c.ExecAll(ctx, instance.AllowWrites)
 	}
 	if err == nil {
-		err = doubtmark.Write(ctx, c, doubtmark.Mark{
-			Restored: time.Now().UTC(), Doubts: slices.Concat(had.Doubts, doubts),
-		})
+		all := had.Doubts
+		for _, d := range doubts {
+			same := func(old doubtmark.Doubt) bool { return old.Kind == d.Kind && slices.Equal(old.Tables, d.Tables) }
+			if !slices.ContainsFunc(all, same) {
+				all = append(all, d)
+			}
+		}
+		err = doubtmark.Write(ctx, c, doubtmark.Mark{Restored: time.Now().UTC(), Doubts: all})
 		if closed {
 			err = cmp.Or(c.ExecAll(ctx, instance.RefuseWrites), err)
 		}

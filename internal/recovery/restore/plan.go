@@ -66,6 +66,9 @@ type Plan struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Doubts are the warnings because of which the result may not be exact.
 	Doubts Doubts `json:"doubts,omitempty"`
+	// JudgeAfter is present if only the restored server can show whether some statements are repeatable. They follow
+	// these GTIDs. Pass it on to the requests of the restore.
+	JudgeAfter *gtid.Set `json:"judge_after,omitempty"`
 }
 
 // Plan finds a moment in the binlog, and checks that the server can be restored to it. It changes
@@ -184,22 +187,23 @@ func (r *Restorer) planFor(
 	if st.left(place) == 0 {
 		return nil
 	}
-	g := Goal{History: r.Binlog.Status().Histories.Of(place.Position.File), r: r, place: place, skip: st.how.Skip}
-	var numbers numberings
-	doubts, _, err := g.unrepeatable(ctx, st.Executed, nil, nil, &numbers)
+	followed, err := r.goalOf(st, place).follow(ctx, st.Executed, nil)
 	if err != nil {
 		return err
 	}
-	numbered, err := numbers.doubts(ctx, c)
-	if err != nil {
-		return err
+	if followed.Asks() {
+		p.JudgeAfter = new(st.Executed)
 	}
-	replaces, err := g.doubtReplaces(ctx, c, st.Executed, children{})
-	doubts = slices.Concat(doubts, numbered, replaces)
+	doubts, err := followed.before(ctx, c)
 	p.Warnings = append(p.Warnings, doubts.Texts()...)
 	doubts, _ = doubts.Split()
 	p.Doubts = append(p.Doubts, doubts...)
 	return err
+}
+
+// goalOf returns the goal of an operator's server.
+func (r *Restorer) goalOf(st looked, place stream.Place) Goal {
+	return Goal{History: r.Binlog.Status().Histories.Of(place.Position.File), r: r, place: place, skip: st.how.Skip}
 }
 
 // fractionWarnings warns if the last transaction may be later than the time of the moment. An age names no

@@ -53,21 +53,22 @@ func (g Goal) Replay(
 	if st.left(g.place) == 0 {
 		return nil, g.r.fits(ctx, st, g.place)
 	}
-	var hidden implicits
 	keys := children{}
-	fulltext, err := g.readDefinitions(ctx, c, &hidden, keys)
+	fulltext, err := g.readDefinitions(ctx, c, keys)
 	if err != nil {
 		return nil, err
 	}
-	var numbers numberings
-	statements, xa, err := g.unrepeatable(ctx, st.Executed, hidden, fulltext, &numbers)
-	if err == nil && xa && !st.maria {
+	followed, err := g.follow(ctx, st.Executed, fulltext)
+	if err != nil {
+		return nil, err
+	}
+	statements, err := followed.before(ctx, c)
+	if err == nil && followed.xa && !st.maria {
 		err = c.ApplyInOrder(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
-	backup := st.Executed.Clone()
 	copies, indirect, err := g.memoryCopies(ctx, c, st.Executed)
 	if err != nil {
 		return nil, err
@@ -93,24 +94,17 @@ func (g Goal) Replay(
 		doubts.Add("memory", indirect...)
 	}
 	doubts.Add("remote", remote.doubts...)
-	grown := false
+	var later Doubts
 	if err == nil {
-		grown, err = hidden.read(ctx, c)
-	}
-	if grown { // the replay has created some
-		statements, _, err = g.unrepeatable(ctx, backup, hidden, fulltext, new(numberings))
-	}
-	var numbered, replaces Doubts
-	if err == nil {
-		numbered, err = numbers.doubts(ctx, c)
+		later, err = followed.after(ctx, c)
 	}
 	if err == nil { // the replay may have added keys
-		replaces, err = g.doubtReplaces(ctx, c, backup, keys)
+		err = g.readChildren(ctx, c, keys)
 	}
 	for i := range copies {
 		copies[i].Tables = withChildren(copies[i].Tables, keys)
 	}
-	doubts = slices.Concat(statements, numbered, replaces, copies, doubts)
+	doubts = slices.Concat(statements.With(later), copies, doubts)
 	if errors.Is(err, ErrApply) {
 		err = g.explainApply(ctx, st, err, doubts)
 	}
@@ -120,13 +114,8 @@ func (g Goal) Replay(
 	return doubts, errors.Join(g.r.fits(ctx, st, g.place), c.Leave(ctx))
 }
 
-// readDefinitions fills hidden and keys from a server before its replay, and returns its tables with FULLTEXT indexes.
-func (g Goal) readDefinitions(
-	ctx context.Context, c mysqlctl.Conn, hidden *implicits, keys children,
-) ([]lexer.TableName, error) {
-	if _, err := hidden.read(ctx, c); err != nil {
-		return nil, err
-	}
+// readDefinitions fills keys from a server before its replay, and returns its tables with FULLTEXT indexes.
+func (g Goal) readDefinitions(ctx context.Context, c mysqlctl.Conn, keys children) ([]lexer.TableName, error) {
 	if err := openChildren(ctx, c, 0); err != nil {
 		return nil, err
 	}

@@ -56,14 +56,14 @@ func (l *remoteTables) follow(s *scan.Statement) handling {
 		engine, creates = definedEngine(s.Text)
 	}
 	local := slices.DeleteFunc(slices.Clone(tables), l.has)
-	forget := func() { *l = slices.DeleteFunc(*l, targetOf(e)) }
+	forget := func() { *l = slices.DeleteFunc(*l, e.Names) }
 	const unloaded = "the scratch server loads no engine for remote tables, so "
 	switch {
 	case slices.Contains(instance.RemoteEngines, engine):
 		*l = append(*l, local...)
 		return handling{alone: true, without: tables, doubt: fmt.Sprintf(unloaded+"%s did not get the engine %s. "+
 			"Define that table again", tables[0].Quoted(), strings.ToUpper(engine))}
-	case len(tables) == 1 && tables[0].Table == "" && slices.ContainsFunc(*l, targetOf(e)):
+	case len(tables) == 1 && tables[0].Table == "" && slices.ContainsFunc(*l, e.Names):
 		forget()
 		return handling{alone: true}
 	case len(local) == len(tables):

@@ -69,6 +69,8 @@ type Options struct {
 	History int
 	// Doubts are the inherited doubts of the plan. Only Step uses them, to mark the server at the end.
 	Doubts []doubtmark.Doubt
+	// JudgeAfter is that of the plan. Only Step uses it.
+	JudgeAfter *gtid.Set
 }
 
 // Progress is how far a server is restored.
@@ -83,6 +85,8 @@ type Progress struct {
 	Waits string `json:"waits,omitempty"`
 	// Warnings say what the operator has to do on a server that is done.
 	Warnings []string `json:"warnings,omitempty"`
+	// Doubts are those about statements that a server shows when it is done. The plan may have had some of them.
+	Doubts Doubts `json:"doubts,omitempty"`
 }
 
 // Step does the next step of a restore up to a boundary. Repeat it until the progress says that it
@@ -120,17 +124,33 @@ func (r *Restorer) Step(
 		if p.Left, p.Waits = st.left(place), st.Waits; p.Left > 0 {
 			return r.replay(ctx, c, st, place, k.again, begin)
 		}
+		if p.Doubts, err = r.judge(ctx, c, st, place); err != nil {
+			return err
+		}
 		if p.Warnings, err = remains(ctx, c); err != nil {
 			return err
 		}
 		p.Done, p.Waits, p.Warnings = true, "", append(p.Warnings, skipWarnings(how.Skip)...)
-		p.Warnings = append(p.Warnings, mark(ctx, c, how.Doubts)...)
+		p.Warnings = append(p.Warnings, mark(ctx, c, slices.Concat(how.Doubts, p.Doubts.Inherited()))...)
 		if p.EventsOff, err = r.finish(ctx, c, st, false); err != nil {
 			return err
 		}
 		return c.SetSkipNote(ctx, mysqlctl.SkipNote{})
 	})
 	return p, r.explain(err)
+}
+
+// judge returns the doubts about the statements of a replay that has ended. The server now has the tables, keys and
+// triggers that the plan could not see.
+func (r *Restorer) judge(ctx context.Context, c mysqlctl.Conn, st looked, end stream.Place) (Doubts, error) {
+	if st.how.JudgeAfter == nil {
+		return nil, nil
+	}
+	followed, err := r.goalOf(st, end).follow(ctx, *st.how.JudgeAfter, nil)
+	if err != nil {
+		return nil, err
+	}
+	return followed.after(ctx, c)
 }
 
 // begin does the checks of Plan, and returns the state of the server at that time. A server that

@@ -30,20 +30,19 @@ type Selection interface {
 func (g Goal) ReplayRows(
 	ctx context.Context, c mysqlctl.Conn, backup gtid.Set, s *Survey, only Selection, show func(binlog.Position),
 ) (doubts Doubts, err error) {
-	if len(s.targeted) > 0 {
+	if len(s.targeted) > 0 || scan.HasReplaces(g.r.Binlog.Status().Source.Version) {
 		fulltext, err := fulltextTables(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		followed, err := g.follow(ctx, backup, fulltext)
 		if err == nil {
-			doubts, _, err = g.unrepeatable(ctx, backup, nil, fulltext, new(numberings)) // DDL is of other tables
+			doubts, err = followed.before(ctx, c) // the DDL is of other tables, and no server applies it
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	replaces, err := g.doubtReplaces(ctx, c, backup, children{})
-	if err != nil {
-		return nil, err
-	}
-	doubts = append(doubts, replaces...)
 	w, err := NewRowWriter(ctx, c)
 	if err == nil {
 		_, err = c.Exec(ctx, "SET sql_log_bin = 0")

@@ -6,45 +6,68 @@ import (
 	"strings"
 	"testing"
 
-	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysql/instance"
+	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/storage/scan"
 	"kingbus/test/kit/historytest"
 )
 
-// TestSuspects: the result has the text of the doubts about d.t. Each statement is a transaction.
-func TestSuspects(t *testing.T) {
-	sid := set(t, sourceUUID+":1").SIDs()[0]
-	const number = " ADD id SERIAL; "
-	hidden := implicits{
-		{table: lexer.TableName{Schema: "d", Table: "t"}, on: scan.Insert, why: "may take a default"},
-		{table: lexer.TableName{Schema: "d", Table: "u"}, on: scan.Update, trigger: true, why: "fires"},
+// TestDoubtOf: a doubt names its tables and statements. One that may concern any table names no table.
+func TestDoubtOf(t *testing.T) {
+	x := scan.Suspect{Why: "uses UUID()", Tables: []lexer.TableName{{Schema: "d", Table: "t"}}, GTIDs: []string{"0-1-2"}}
+	if d := doubtOf(x); !strings.HasPrefix(d.Text, "`d`.`t` may have other rows") || len(d.Tables) != 1 ||
+		!strings.Contains(d.Text, "a statement in 0-1-2 uses UUID()") {
+		t.Errorf("got %+v", d)
 	}
-	for statements, want := range map[string]string{
-		"FLUSH TABLES; ALTER TABLE t" + number + "ALTER TABLE t FORCE":  "a statement in " + sourceUUID + ":2 numbers",
-		"ALTER TABLE u" + number + "RENAME TABLE u TO t; DROP TABLE u":  "`d`.`t` may have other rows",
-		"ALTER TABLE u" + number + "ALTER TABLE t FORCE":                "",
-		"ALTER TABLE t" + number + "DROP DATABASE d":                    "",
-		"INSERT INTO t VALUES ()":                                       "may take a default",
-		"UPDATE t SET a = 1; INSERT INTO u VALUES (); DELETE FROM u":    "",
-		"INSERT INTO u VALUES () ON DUPLICATE KEY UPDATE a = 1":         "some tables",
-		"SELECT f(); DROP TABLE t":                                      "some tables",
-		strings.Repeat("DELETE FROM t LIMIT 1; ", 200) + "DROP TABLE u": "each of 200 statements",
-	} {
-		var all suspects
-		for i, text := range strings.Split(statements, "; ") {
-			all.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{SID: sid, GNO: int64(i + 1)}, false, hidden)
-		}
-		got := strings.Join(all.doubts().About(lexer.TableName{Schema: "d", Table: "t"}).Texts(), "\n")
-		if !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("%.80s: got %q, want %q", statements, got, want)
-		}
-		if whole := all.doubts().About(lexer.TableName{Schema: "d"}); len(whole) != len(all) {
-			t.Errorf("%.80s: the database has the doubts %v", statements, whole)
-		}
+	x.More, x.Count = true, 200
+	if d := doubtOf(x); !strings.HasPrefix(d.Text, "some tables") || len(d.Tables) > 0 ||
+		!strings.Contains(d.Text, "each of 200 statements") {
+		t.Errorf("got %+v", d)
 	}
+}
+
+// TestJudgeAfterReplay: the server shows a keyless table only after the replay has created it. The migration of an
+// empty table is no doubt.
+func TestJudgeAfterReplay(t *testing.T) {
+	historytest.InBubble(t, func(t *testing.T) {
+		r, w := emptyRig(t), historytest.NewWriter(t)
+		events := w.Execute(w.Begin(nil), "FLUSH TABLES")
+		events = w.Execute(events, "CREATE TABLE t (v INT)")
+		events = w.Execute(events, "ALTER TABLE t ADD id SERIAL")
+		events = w.Change(events, "t", binlog.TypeWriteRows, []byte("row"))
+		events = w.Execute(events, "ALTER TABLE t MODIFY id INT AUTO_INCREMENT")
+		historytest.Follow(t, r.stream, historytest.MySQLSource(sourceUUID), "binlog.000001", events)
+		r.server.executed = sourceUUID + ":1"
+		p, err := r.Plan(t.Context(), target, Moment{Latest: true})
+		if err != nil || len(p.Doubts) > 0 {
+			t.Fatalf("got %+v and %v", p, err)
+		}
+		r.dial = func(context.Context, mysqlctl.Server) (mysqlctl.Client, error) { return keyless{r.server}, nil }
+		how := Options{JudgeAfter: p.JudgeAfter}
+		if _, err := r.Step(t.Context(), target, p.End, how, true); err != nil {
+			t.Fatal(err)
+		}
+		far, err := r.Step(t.Context(), target, p.End, how, false)
+		if err != nil || !far.Done || len(far.Doubts) != 1 ||
+			!strings.Contains(far.Doubts[0].Text, sourceUUID+":5 defines AUTO_INCREMENT in a table without a primary") {
+			t.Errorf("got %+v and %v", far, err)
+		}
+	})
+}
+
+// keyless is a server whose tables have no keys.
+type keyless struct{ *fake }
+
+func (k keyless) Query(ctx context.Context, sql string) (*wire.Result, error) {
+	switch {
+	case strings.Contains(sql, "information_schema.statistics WHERE table_schema"):
+		return result("name part orders")
+	case strings.Contains(sql, "extra AS extra"):
+		return result("name extra", []string{"id", "auto_increment"})
+	}
+	return k.fake.Query(ctx, sql)
 }
 
 // TestPlanNamesStatements: only the statements between the backup and the moment are doubts.
@@ -90,7 +113,7 @@ func TestFulltexts(t *testing.T) {
 	} {
 		f := fulltexts{tables: []lexer.TableName{{Schema: "d", Table: "f"}}}
 		for text := range strings.SplitSeq(statements, "; ") {
-			f.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{GNO: 1})
+			f.follow(&scan.Statement{Schema: "d", Text: text}, new(scan.Transaction))
 		}
 		doubts, remarks := f.doubts().About(lexer.TableName{Schema: "d", Table: "t"}).Split()
 		if len(doubts) > 0 || (len(remarks) > 0) != want {
@@ -102,76 +125,8 @@ func TestFulltexts(t *testing.T) {
 // TestFulltextAdvice: the advice copies no table, because that can change a TIMESTAMP.
 func TestFulltextAdvice(t *testing.T) {
 	var f fulltexts
-	f.follow(&scan.Statement{Schema: "d", Text: "CREATE FULLTEXT INDEX i ON t (a)"}, gtid.GTID{GNO: 1})
+	f.follow(&scan.Statement{Schema: "d", Text: "CREATE FULLTEXT INDEX i ON t (a)"}, new(scan.Transaction))
 	if got := f.doubts()[0].Text; strings.Contains(got, "FORCE") || !strings.Contains(got, "drop all FULLTEXT") {
 		t.Errorf("got %q", got)
-	}
-}
-
-// severalEvents is a MariaDB 12 with a trigger for INSERT OR DELETE.
-type severalEvents struct{}
-
-func (severalEvents) Query(context.Context, string) (*wire.Result, error) {
-	res := &wire.Result{Rows: [][][]byte{nil}}
-	for name, value := range map[string]string{
-		"db": "d", "t": "t", "kind": "INSERT,DELETE", "name": "note", "body": "SET @a = UUID()",
-	} {
-		res.Columns, res.Rows[0] = append(res.Columns, wire.Column{Name: name}), append(res.Rows[0], []byte(value))
-	}
-	return res, nil
-}
-
-func TestTriggerForSeveralEvents(t *testing.T) {
-	var hidden implicits
-	if _, err := hidden.read(t.Context(), severalEvents{}); err != nil {
-		t.Fatal(err)
-	}
-	for text, want := range map[string]bool{
-		"INSERT t VALUES ()": true, "DELETE FROM t": true, "UPDATE t SET a = 1": false,
-	} {
-		if got := hidden.of(&scan.Statement{Schema: "d", Text: text}); got.trigger != want {
-			t.Errorf("%s: got %+v", text, got)
-		}
-	}
-}
-
-// indexes is a server on which d.t has an index with this name, and no other table exists.
-type indexes string
-
-func (i indexes) Query(_ context.Context, sql string) (*wire.Result, error) {
-	res := &wire.Result{Columns: []wire.Column{{Name: "index_name"}}}
-	if strings.HasSuffix(sql, instance.Literal("t")) {
-		res.Rows = [][][]byte{{[]byte(i)}}
-	}
-	return res, nil
-}
-
-// TestNumberings: the result says whether d.t gets a doubt. The server has applied the statements.
-func TestNumberings(t *testing.T) {
-	const modify, primary = " MODIFY id INT AUTO_INCREMENT", " ADD PRIMARY KEY (u)"
-	for _, c := range []struct {
-		statements string
-		key        indexes
-		want       bool
-	}{
-		{"ALTER TABLE t" + modify, "id", true},
-		{"ALTER TABLE t" + modify, "PRIMARY", false},
-		{"ALTER TABLE u" + modify + "; RENAME TABLE u TO t", "id", true},
-		{"ALTER TABLE t" + modify + "; RENAME TABLE t TO x, u TO t", "id", false},
-		{"ALTER TABLE t" + modify + "; TRUNCATE t", "id", false},
-		{"ALTER TABLE t" + modify + "; ALTER TABLE t DROP PRIMARY KEY", "id", false},
-		{"ALTER TABLE t" + modify + "; ALTER TABLE t" + primary, "PRIMARY", true},
-		{"ALTER TABLE u" + modify + "," + primary + "; RENAME TABLE u TO t", "PRIMARY", true},
-		{"ALTER TABLE t" + primary + "; ALTER TABLE t" + modify, "id", false}, // a server before the replay
-		{"ALTER TABLE t AUTO_INCREMENT = 7", "id", false},
-	} {
-		var n numberings
-		for text := range strings.SplitSeq(c.statements, "; ") {
-			n.follow(&scan.Statement{Schema: "d", Text: text}, gtid.GTID{GNO: 1})
-		}
-		doubts, err := n.doubts(t.Context(), c.key)
-		if got := doubts.About(lexer.TableName{Schema: "d", Table: "t"}); err != nil || (len(got) > 0) != c.want {
-			t.Errorf("%s, with the index %s: got %v and %v", c.statements, c.key, got, err)
-		}
 	}
 }

@@ -16,7 +16,8 @@ func hiddenStatements() []Definition {
 		Setting: Setting{
 			Key: "hidden-statement-tables", Value: "TABLES", Default: "percona.checksums", Before: "reads-connections",
 			Help: "base tables without triggers, like percona.checksums,ops.heartbeat. If a change in statement " +
-				"format writes only one of them, clients with table grants skip it instead of stopping",
+				"format writes only one of them, clients with table grants skip it instead of stopping, and no " +
+				"replica becomes suspect",
 			Set: func(v *Values, text string) (err error) {
 				v.HiddenStatementTables, err = tableList(text)
 				return err

@@ -112,7 +112,7 @@ func FuzzEffect(f *testing.F) {
 		whole.Harmless()
 		whole.Emptied()
 		whole.Type()
-		whole.Unrepeatable(false)
+		new(Follower).Event(new(Transaction), &Event{Statement: &whole})
 		whole.Build()
 		whole.Mentions()
 		all, some := whole.Effect(), head.Effect()

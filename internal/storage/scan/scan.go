@@ -5,6 +5,7 @@
 //	Backwards  cuts a range into parts, the newest first
 //	Sieve      makes both leave out frames of the archive, by their lists of tables
 //	Statement  a statement in the binlog, and the tables that it changes
+//	Follower   finds the tables in which a replica or a replay can get other rows than the source has
 //
 // The memory of a Reader does not depend on the size of a transaction. A Reader decodes no rows.
 package scan

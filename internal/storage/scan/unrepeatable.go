@@ -16,11 +16,11 @@ var varyingFunctions = []string{
 	"IS_FREE_LOCK", "IS_USED_LOCK", "RELEASE_LOCK", "NEXTVAL", "LASTVAL", "ROWNUM", "ENCRYPT",
 }
 
-// Unrepeatable says why the statement may store other rows when a server replays it, or returns "". The text
+// unrepeatable says why the statement may store other rows when a server replays it, or returns "". The text
 // follows the words "the statement". numbered means that the binlog has an INSERT_ID for the statement.
 //
-// Unrepeatable does not see into triggers, views, or the defaults of existing columns.
-func (s *Statement) Unrepeatable(numbered bool) string {
+// It knows only the text. A Follower adds what it knows about the tables.
+func (s *Statement) unrepeatable(numbered bool) string {
 	if s.Comment {
 		return ""
 	}
@@ -53,43 +53,6 @@ func (s *Statement) Unrepeatable(numbered bool) string {
 	return why
 }
 
-// LeavesEmpty reports whether the statement creates or truncates its only table, and gives it no rows. Rows events
-// may follow in the same transaction.
-func (s *Statement) LeavesEmpty() bool {
-	e := s.Effect()
-	if e.Unknown || e.ifMissing || s.Cut || len(e.Tables) != 1 {
-		return false
-	}
-	p := s.whole()
-	return e.Kind == Truncate ||
-		p.Accept("CREATE TABLE", "CREATE OR REPLACE TABLE") && !p.has("SELECT", "TABLE", "VALUES")
-}
-
-// Numbering describes what ALTER TABLE means for the values of an AUTO_INCREMENT column. If a column that has a key
-// becomes one, it gets numbers in place of NULL and 0. Their order is that of the primary key. Without that key, it is
-// the order in which each server has got the rows. The statement shows neither that key nor the former column.
-type Numbering struct {
-	// Defines means that the statement defines such a column. AddsPrimary means that the table had no primary key
-	// before, and DropsPrimary that it had one.
-	Defines, AddsPrimary, DropsPrimary bool
-}
-
-// Numbering returns zero for any other statement than ALTER TABLE.
-func (s *Statement) Numbering() Numbering {
-	p := s.whole()
-	for p.Accept("SET STATEMENT") {
-		p.skipTo("FOR")
-	}
-	if !p.Accept("ALTER TABLE", "ALTER ONLINE TABLE") {
-		return Numbering{}
-	}
-	drops := p.has("DROP PRIMARY KEY")
-	return Numbering{p.hasNumbering(), p.has("PRIMARY KEY") && !drops, drops}
-}
-
-// VaryingValue says why an expression or the body of a trigger can have another result in a replay, or returns "".
-func VaryingValue(text string) string { return (&Statement{Text: text}).whole().varyingValue() }
-
 // whole returns a parser with all tokens.
 func (s *Statement) whole() *parser {
 	tokens := qualify(s.Text, lex(s.Text, s.dialect, version.IsMariaDB(s.dialect.Server), len(s.Text)+1))
@@ -97,11 +60,20 @@ func (s *Statement) whole() *parser {
 	return &parser{Cursor: lexer.Cursor{Text: s.Text, Tokens: append(tokens, lexer.Token{})}}
 }
 
-// Fires reports whether a change of rows in statement format can fire the triggers of a kind.
-func (s *Statement) Fires(k Kind) bool {
-	own := s.Effect().Kind
-	return own == k || own == Insert &&
-		(k == Update && s.whole().has("ON DUPLICATE KEY") || k == Delete && s.whole().has("REPLACE"))
+// fires returns the kinds of triggers that a change of rows in statement format can fire. own is its own kind.
+func (s *Statement) fires(own Kind) []Kind {
+	kinds := []Kind{own}
+	if own != Insert {
+		return kinds
+	}
+	p := s.whole()
+	if p.has("ON DUPLICATE KEY") {
+		kinds = append(kinds, Update)
+	}
+	if p.has("REPLACE") {
+		kinds = append(kinds, Delete)
+	}
+	return kinds
 }
 
 const (
@@ -176,54 +148,93 @@ var addingKeys = []string{
 	"ADD KEY", "ADD INDEX", "ADD UNIQUE", "ADD PRIMARY", "ADD FOREIGN", "ADD FULLTEXT", "ADD SPATIAL", "ADD CONSTRAINT",
 }
 
-// varyingColumns judges the clauses of ALTER TABLE. An AUTO_INCREMENT column needs a key. So if MODIFY or CHANGE
-// defines one without a new key, the column had a key before, and Numbering has the rest.
+// clauses returns the clauses of the rest of an ALTER TABLE.
+func (p parser) clauses() (all []parser) {
+	for p.table(); p.more(); p.Next() {
+		from := p.At
+		p.skipClause()
+		tokens := append(slices.Clone(p.Tokens[from:p.At]), lexer.Token{})
+		all = append(all, parser{Cursor: lexer.Cursor{Tokens: tokens}})
+	}
+	return all
+}
+
+// varyingColumns judges the columns that ALTER TABLE adds. keyChange describes the columns that it defines again.
 func (p parser) varyingColumns() string {
 	if p.imports() {
 		return "takes its rows from a file"
 	}
-	var numbered, keyed []string
-	for p.table(); p.more(); p.Next() {
-		from := p.At
-		p.skipClause()
-		clause := parser{Cursor: lexer.Cursor{Tokens: append(slices.Clone(p.Tokens[from:p.At]), lexer.Token{})}}
-		adds := clause.has("ADD")
-		if clause.hasNumbering() {
-			if adds || clause.has("KEY", "UNIQUE", "SERIAL") {
-				return numbersRows
-			}
-			numbered = append(numbered, clause.redefined())
-		}
-		if adds && clause.has(addingKeys...) { // its names are no functions, as in KEY (version(10))
-			keyed = append(keyed, clause.listed()...)
-		} else if why := clause.varyingValue(); why != "" && adds {
+	for _, clause := range p.clauses() {
+		switch why := clause.varyingValue(); {
+		case !clause.has("ADD"):
+		case clause.hasNumbering():
+			return numbersRows
+		case why != "" && !clause.has(addingKeys...): // the names in a key are no functions, as in KEY (version(10))
 			return why
 		}
-	}
-	if slices.ContainsFunc(numbered, func(column string) bool { return slices.Contains(keyed, column) }) {
-		return numbersRows
 	}
 	return ""
 }
 
-// redefined returns the name that a clause with MODIFY or CHANGE gives its column, in lower case.
-func (p parser) redefined() string {
-	twoNames := p.skipTo("MODIFY", "CHANGE") == "CHANGE"
-	p.Accept("COLUMN")
-	p.Accept("IF EXISTS")
-	if twoNames {
-		p.Next()
-	}
-	return strings.ToLower(p.Tok().Text)
+// keyChange describes what DDL means for the order of a table's rows. If MODIFY or CHANGE makes a column
+// AUTO_INCREMENT, that column gets numbers in place of NULL and 0, in this order. Without a key that orders the rows,
+// it is the order in which each server has got them. The statement shows neither that key nor the former column.
+type keyChange struct {
+	// alters means that the statement is ALTER TABLE, or defines an index. Otherwise, all fields are false.
+	alters bool
+	// numbers means that it defines an AUTO_INCREMENT column.
+	numbers bool
+	// addsPrimary means that the table had no primary key before, and dropsPrimary that it had one.
+	addsPrimary, dropsPrimary bool
+	// addsUnique means that a unique key may order the rows afterwards, which has not done so before.
+	addsUnique bool
 }
 
-// listed returns the names in the parentheses of a clause that adds a key, in lower case.
-func (p parser) listed() (names []string) {
-	for inside := false; p.more() && !p.IsWord(0, "REFERENCES"); p.Next() {
-		inside = inside || p.IsOp(0, "(")
-		if inside && isName(p.Tok()) {
-			names = append(names, strings.ToLower(p.Tok().Text))
+func (s *Statement) keyChange() (k keyChange) {
+	p := s.whole()
+	for p.Accept("SET STATEMENT") {
+		p.skipTo("FOR")
+	}
+	switch {
+	case p.Accept("ALTER TABLE", "ALTER ONLINE TABLE", "ALTER IGNORE TABLE", "ALTER ONLINE IGNORE TABLE"):
+	case p.Accept("CREATE INDEX", "CREATE UNIQUE INDEX", "CREATE OR REPLACE UNIQUE INDEX", "DROP INDEX"):
+		p.At = 0
+		return keyChange{alters: true, dropsPrimary: p.dropsPrimary(), addsUnique: p.has("UNIQUE")}
+	default:
+		return k
+	}
+	k.alters, k.dropsPrimary = true, p.dropsPrimary()
+	for _, clause := range p.clauses() {
+		numbers := clause.hasNumbering()
+		k.numbers = k.numbers || numbers
+		k.addsPrimary = k.addsPrimary || !k.dropsPrimary && clause.addsPrimary()
+		k.addsUnique = k.addsUnique || !numbers && clause.has("UNIQUE", "MODIFY", "CHANGE", "DROP")
+	}
+	return k
+}
+
+// dropsPrimary reports whether the rest of the statement drops the primary key.
+func (p parser) dropsPrimary() bool {
+	for ; p.more(); p.Next() {
+		byName := p.IsWord(1, "INDEX", "KEY") && strings.EqualFold(p.Look(2).Text, "PRIMARY")
+		if p.IsWord(0, "DROP") && (byName || p.IsWord(1, "PRIMARY")) {
+			return true
 		}
 	}
-	return names
+	return false
+}
+
+// beforeOtherKeys are the words after which KEY does not define a primary key, as it does in the definition of a column.
+var beforeOtherKeys = []string{
+	"ADD", "DROP", "RENAME", "ALTER", "UNIQUE", "FOREIGN", "FULLTEXT", "SPATIAL", "VECTOR", "BY", "LINEAR",
+}
+
+// addsPrimary reports whether a clause defines a primary key.
+func (p parser) addsPrimary() bool {
+	for ; p.more(); p.Next() {
+		if p.IsWord(1, "KEY") && !p.IsWord(0, beforeOtherKeys...) && !p.IsOp(0, "(", ",") {
+			return true
+		}
+	}
+	return false
 }

@@ -9,7 +9,6 @@ func TestUnrepeatable(t *testing.T) {
 	for text, want := range map[string]string{
 		"ALTER TABLE t ADD id INT AUTO_INCREMENT PRIMARY KEY":                             "numbers rows",
 		"/* app */ alter table e.1t add c int, add column (id serial, d int)":             "numbers rows",
-		"ALTER TABLE t MODIFY id INT /*!50000 AUTO_INCREMENT */, ADD KEY (id)":            "numbers rows",
 		"SET STATEMENT a = @@b FOR ALTER TABLE t NOWAIT ADD id SERIAL":                    "numbers rows",
 		"ALTER TABLE t ADD u CHAR(36) DEFAULT (uuid())":                                   "uses UUID()",
 		"ALTER TABLE t ADD n INT DEFAULT NEXT VALUE FOR s":                                "a sequence",
@@ -28,9 +27,6 @@ func TestUnrepeatable(t *testing.T) {
 		"ALTER TABLE t CHANGE a id INT AUTO_INCREMENT, DROP FOREIGN KEY f":                "",
 		"ALTER TABLE t MODIFY id INT AUTO_INCREMENT, ADD KEY id (b)":                      "",
 		"ALTER TABLE t MODIFY a INT AUTO_INCREMENT, ADD FOREIGN KEY (b) REFERENCES p (a)": "",
-		"ALTER TABLE t ADD PRIMARY KEY (`ID`), CHANGE a id INT AUTO_INCREMENT":            "numbers rows",
-		"ALTER TABLE t MODIFY COLUMN id INT AUTO_INCREMENT UNIQUE":                        "numbers rows",
-		"ALTER TABLE t MODIFY id SERIAL":                                                  "numbers rows",
 		"ALTER TABLE t ADD serial INT COMMENT 'AUTO_INCREMENT', AUTO_INCREMENT 5":         "",
 		"ALTER TABLE t ADD `auto_increment` INT AFTER serial, ADD KEY user (a)":           "",
 		"ALTER TABLE t ADD at DATETIME DEFAULT NOW(), ALTER u SET DEFAULT (UUID())":       "",
@@ -42,17 +38,17 @@ func TestUnrepeatable(t *testing.T) {
 		"INSERT INTO t SELECT REPLACE(a, 'b', 'c') FROM u":                                "",
 		"DROP TABLE t": "", "ALTER TABLE t CHANGE n serial INT, DROP serial": "",
 	} {
-		got := (&Statement{Schema: "d", Text: text}).Unrepeatable(false)
+		got := (&Statement{Schema: "d", Text: text}).unrepeatable(false)
 		if !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
 	}
 	for text, want := range map[string]string{"INSERT INTO t TABLE u": numbersRows, "INSERT INTO t VALUES ()": ""} {
-		if got := (&Statement{Text: text}).Unrepeatable(true); got != want {
+		if got := (&Statement{Text: text}).unrepeatable(true); got != want {
 			t.Errorf("%s with INSERT_ID: got %q", text, got)
 		}
 	}
-	if got := (&Statement{Text: "INSERT INTO t VALUES (1), ('a", Cut: true}).Unrepeatable(false); got == "" {
+	if got := (&Statement{Text: "INSERT INTO t VALUES (1), ('a", Cut: true}).unrepeatable(false); got == "" {
 		t.Error("the rest of a statement may call any function")
 	}
 }

@@ -268,7 +268,18 @@ func (r *restoring) report(err error) error {
 	noDoubt := func(warning string) bool { return !slices.Contains(r.found.Doubts.Texts(), warning) }
 	r.p.DoubtIf(slices.ContainsFunc(r.found.Warnings, noDoubt), cli.HasWarnings)
 	r.p.DoubtIf(r.far != nil && slices.ContainsFunc(r.far.Warnings, noDoubt), cli.WorkLeft)
-	return errors.Join(err, r.out.Data(Restored{r.address(), r.far != nil, r.found, r.far, r.found.Doubts}))
+	if r.far != nil {
+		err = cli.Unfinished(r.despite.Open(reasonsOf(r.doubts())...), r.address()+" is restored", "")
+	}
+	return errors.Join(err, r.out.Data(Restored{r.address(), r.far != nil, r.found, r.far, r.doubts()}))
+}
+
+// doubts returns those of the plan, and those that the server has shown after its replay.
+func (r *restoring) doubts() restore.Doubts {
+	if r.far == nil {
+		return r.found.Doubts
+	}
+	return r.found.Doubts.With(r.far.Doubts)
 }
 
 func (r *restoring) address() string {
@@ -385,6 +396,7 @@ func (r *restoring) run(ctx context.Context) error {
 			BackupGTIDs: r.backup,
 			SkipGTIDs:   r.skip,
 			Doubts:      r.found.Doubts.Inherited(),
+			JudgeAfter:  r.found.JudgeAfter,
 		},
 		Progress: func(done uint64) { shown.Show("replaying", done, r.found.Left) },
 	}.Run(ctx)
@@ -407,7 +419,7 @@ func (r *restoring) done(out io.Writer, far restore.Progress) error {
 	if err == nil && far.EventsOff {
 		_, err = fmt.Fprintln(out, "its event scheduler is off: SET GLOBAL event_scheduler = ON starts it")
 	}
-	printWarnings(out, far.Warnings, r.found.Doubts)
-	printDoubts(out, r.found.Doubts)
+	printWarnings(out, far.Warnings, r.doubts())
+	printDoubts(out, r.doubts())
 	return err
 }
