@@ -16,7 +16,8 @@ import (
 
 // TestDoubtOf: a doubt names its tables and statements. One that may concern any table names no table.
 func TestDoubtOf(t *testing.T) {
-	x := scan.Suspect{Why: "uses UUID()", Tables: []lexer.TableName{{Schema: "d", Table: "t"}}, GTIDs: []string{"0-1-2"}}
+	x := scan.Suspect{Why: "uses UUID()", GTIDs: []string{"0-1-2"}}
+	x.Tables = []lexer.TableName{{Schema: "d", Table: "t"}}
 	if d := doubtOf(x); !strings.HasPrefix(d.Text, "`d`.`t` may have other rows") || len(d.Tables) != 1 ||
 		!strings.Contains(d.Text, "a statement in 0-1-2 uses UUID()") {
 		t.Errorf("got %+v", d)

@@ -224,7 +224,7 @@ func (p parser) dropsPrimary() bool {
 	return false
 }
 
-// beforeOtherKeys are the words after which KEY does not define a primary key, as it does in the definition of a column.
+// beforeOtherKeys are the words after which KEY is no primary key. In the definition of a column, KEY alone is one.
 var beforeOtherKeys = []string{
 	"ADD", "DROP", "RENAME", "ALTER", "UNIQUE", "FOREIGN", "FULLTEXT", "SPATIAL", "VECTOR", "BY", "LINEAR",
 }

@@ -18,6 +18,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/remote"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/recovery/restore"
 )
 
@@ -75,6 +76,23 @@ func TestRestorePlan(t *testing.T) {
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the plan lacks %q:\n%s", want, out.String())
+		}
+	}
+}
+
+// TestDoubtAfterReplay: a doubt that only the restored server shows gives the exit code 9, unless it is accepted.
+func TestDoubtAfterReplay(t *testing.T) {
+	t.Parallel()
+	for accepted, want := range map[string]int{"backup": cli.ExitDoubt, "statement": 0} {
+		var out bytes.Buffer
+		done := restore.Progress{Done: true}
+		done.Doubts.Add("statement", "the rows may differ")
+		r, asked := restoringWith(t, &out, restore.Plan{JudgeAfter: new(gtid.Set)}, done)
+		r.despite.Accept(accepted)
+		err := r.onServer(t.Context(), api.PlanRestore{Latest: true}, nil, false, false)
+		if (err == nil) != (want == 0) || err != nil && cli.ExitCode(err) != want || (*asked)[1].JudgeAfter == nil ||
+			!strings.HasSuffix(out.String(), "1 doubt:\nWARNING: the rows may differ\n") {
+			t.Errorf("despite %s: got %v after %+v, and %q", accepted, err, *asked, out.String())
 		}
 	}
 }
