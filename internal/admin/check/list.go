@@ -290,7 +290,7 @@ func (f *findings) failover(c Cluster) {
 		}
 		if c.Facts.Awaited != "" {
 			paused.Text += ", because the source was about to stop, and " + c.Facts.Awaited
-			paused.Command, paused.Next = "", "start the source, or repair the accounts. Either ends the pause"
+			paused.Command, paused.Next = "", "start the source, or repair the replica. Either ends the pause"
 		}
 		f.block(paused)
 	}

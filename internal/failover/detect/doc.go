@@ -41,5 +41,8 @@
 //     that until kingbus has caught up with the running source.
 //   - verdict.EndRead: it was stopped normally, and the link has read its whole binlog (shutdown.go).
 //
+// After each of the last three, a failover gives the source some time to return before it takes a suspect replica
+// (ended.go).
+//
 // unread.go has all causes for which the source may have confirmed commits that kingbus has not read.
 package detect

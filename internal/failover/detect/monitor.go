@@ -33,6 +33,7 @@ type Monitor struct {
 	port     atomic.Pointer[portReport] // nil without primary-listen
 	hangs    meta.Section[*hangReport]
 	hang     atomic.Pointer[hangReport]
+	ended    atomic.Pointer[endedAt]
 
 	// shortDoubt is why replaceShort leaves the source to an operator, or "".
 	shortDoubt atomic.Pointer[string]
@@ -144,6 +145,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	defer group.Wait()
 	group.Go(func() { m.watch(ctx) })
 	group.Go(func() { m.watchHang(ctx) })
+	group.Go(func() { m.timeEnding(ctx) })
 	group.Go(func() { m.fleet.Lag.NoteProgress(ctx, m.fleet.Stream) })
 	group.Go(func() { m.resumeWatch(ctx) })
 	for _, work := range []func(context.Context){
@@ -277,6 +279,7 @@ func (m *Monitor) Facts() verdict.Facts {
 	f.CrashedRelaxed, f.Relaxed = now.RelaxedServers(source.Name, f.Linked)
 	doubted := now.Doubted(source, f.Candidate)
 	f.Differing, f.Suspect, f.SuspectSpares = doubted.Differing, doubted.Suspect, doubted.SuspectSpares
+	f.LastResort = doubted.LastResort
 	f.SkipsBinlogSync, f.Short = now.Relaxed(source.UUID).Own, seen.Short && !f.Linked
 	f.Emergency = now.Source.Emergency
 	f.Unguarded = now.Unguarded(source)
@@ -293,13 +296,6 @@ func (m *Monitor) Facts() verdict.Facts {
 	f.Ports, f.ShutOut = m.uncheckedPorts(scarce), textOf(f.Findings, health.NoAccount, source.Name)
 	f.LeftBehind = textOf(f.Findings, health.LeftBehind, source.Name)
 	f.Awaited, f.Certificate = now.Pause.Awaited(source.Name), textOf(f.Findings, health.NoCertificate, source.Name)
-	switch stop, stopped := now.Source.Shutdown(source.UUID); {
-	case seen.Shutdown, stopped && !stop.Read:
-		f.Ending = verdict.EndShutdown
-	case stopped:
-		f.Ending = verdict.EndRead
-	case seen.Crash:
-		f.Ending = verdict.EndCrash
-	}
+	f.Ending, f.Ended = endingOf(seen, now, source.UUID), m.endedFor(source.UUID)
 	return f
 }

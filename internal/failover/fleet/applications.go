@@ -70,11 +70,11 @@ func (r Reader) addClients(ctx context.Context, source *Listed, list []Listed) {
 }
 
 // rememberShutOut stores which applications cannot log in to each server. list has the result of a survey.
-func (r Reader) rememberShutOut(ctx context.Context, list []Listed, source string) error {
-	stored, next, from := r.fleet.Now().ShutOut, roster.ShutOut{}, &instance.State{}
+func (f *Fleet) rememberShutOut(ctx context.Context, list []Listed, source string) error {
+	stored, next, from := f.Now().ShutOut, roster.ShutOut{}, &instance.State{}
 	if i := slices.IndexFunc(list, func(l Listed) bool { return l.Source }); i >= 0 {
 		from = &list[i].state
-		r.fleet.rememberExpected(ctx, &list[i])
+		f.rememberExpected(ctx, &list[i])
 	}
 	for _, l := range list {
 		var found []health.Application
@@ -82,9 +82,9 @@ func (r Reader) rememberShutOut(ctx context.Context, list []Listed, source strin
 		case l.Name == source && !l.state.Knows(instance.Users):
 			found = stored[l.Name]
 		case l.Name == source: // its applications cannot log in, so they cannot be seen
-			found = r.fleet.against(&l, nil).ShutOut()
+			found = f.against(&l, nil).ShutOut()
 		case l.Priority != mysqlctl.Never:
-			found = r.fleet.poller.clients.inUse(r.fleet.against(&l, from).ShutOut(), from)
+			found = f.poller.clients.inUse(f.against(&l, from).ShutOut(), from)
 		}
 		if len(found) > 0 {
 			next[l.Name] = found[:min(len(found), maxShutOut)]
@@ -99,10 +99,10 @@ func (r Reader) rememberShutOut(ctx context.Context, list []Listed, source strin
 	} else if stored == nil {
 		return nil
 	}
-	if string(value) == string(r.fleet.Now().Values[roster.ShutOutKey]) {
+	if string(value) == string(f.Now().Values[roster.ShutOutKey]) {
 		return nil
 	}
-	return r.fleet.Store.PutIf(ctx, roster.ShutOutKey, value,
+	return f.Store.PutIf(ctx, roster.ShutOutKey, value,
 		func(now *roster.Roster) bool { return now.Idle() == nil })
 }
 

@@ -54,6 +54,9 @@ func (f *Fleet) Choose(
 		r.judge(ctx, l, lost)
 		if err := r.failoverRefusal(ctx, l, sw); err != nil {
 			l.err = fmt.Errorf("%s: %w", l.Name, err)
+		} else if why := f.suspicion(*l); why != "" && sw.AwaitsReturn {
+			l.err = fmt.Errorf("%s, so the source first gets five minutes to return; `kingbus failover` does not wait",
+				why)
 		}
 		l.overruled = len(l.Findings.With(health.BlocksFailover)) > 0
 	})
@@ -100,7 +103,7 @@ func (r Reader) fittest(replicas []Listed, unfit health.Effect, failed map[strin
 		obstacles = append(obstacles, errors.New("there is no other one; add a replica with `kingbus server add`"))
 	}
 	if len(fit) == 0 {
-		return nil, fmt.Errorf("no managed server can replace the source: %w", errors.Join(obstacles...))
+		return nil, fmt.Errorf("%w: %w", ErrNoSuccessor, errors.Join(obstacles...))
 	}
 	now := r.fleet.Stream.Status()
 	rank := func(l Listed) []uint64 {
@@ -115,7 +118,7 @@ func (r Reader) fittest(replicas []Listed, unfit health.Effect, failed map[strin
 		if l.Findings.Contains(health.CrashedRelaxed) {
 			crashed = 1
 		}
-		if len(l.Findings.With(health.Suspect)) > 0 {
+		if r.fleet.suspicion(l) != "" {
 			suspect = 1
 		}
 		for _, f := range l.Findings.With(health.Avoid) {

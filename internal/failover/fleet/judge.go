@@ -177,7 +177,6 @@ func (r Reader) judge(ctx context.Context, l *Listed, from origin) {
 	l.Findings = health.Judge(r.replicaCase(ctx, l, from))
 	if err := refusal(l, from, roster.Switch{}); err != nil {
 		l.Obstacle = err.Error()
-		l.onlySuspect = refusal(l, from, roster.Switch{Despite: suspectCodes(*l)}) == nil
 		l.OnlyFailover = !l.stopping && len(l.Findings.With(health.Unfit)) == 0 &&
 			len(from.Findings.With(health.BlocksSwitchover)) == 0
 	}
@@ -189,14 +188,6 @@ func (r Reader) judge(ctx context.Context, l *Listed, from origin) {
 			l.Warnings = append(l.Warnings, f.Line())
 		}
 	}
-}
-
-// suspectCodes returns the codes of the findings that only make tables of a replica suspect.
-func suspectCodes(l Listed) (codes []string) {
-	for _, f := range l.Findings.With(health.Suspect) {
-		codes = append(codes, f.ID)
-	}
-	return codes
 }
 
 // blocks returns the effect that keeps a replica from replacing this source.

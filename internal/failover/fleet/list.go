@@ -59,8 +59,6 @@ type Listed struct {
 	scan uint64
 	// stopping is the result of Fleet.Stopping.
 	stopping bool
-	// onlySuspect means that Obstacle has only suspect tables, which a handover overrules.
-	onlySuspect bool
 	// overruled means that the present switch overrules all findings that would rule the server out.
 	overruled bool
 	// late means that its binlog begins after the end of the stream. Only markLate sets it.

@@ -3,13 +3,10 @@ package fleet
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
-	"kingbus/internal/health"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/meta"
 )
@@ -49,30 +46,4 @@ func (f *Fleet) Stopping(ctx context.Context, c mysqlctl.Conn, name string) (boo
 	}
 	st, err := instance.Need(ctx, c, instance.Uptime)
 	return st.Uptime < mark.Until, err
-}
-
-// Successor returns the switchover to the best replica from a source that stops. If there is none, failovers may have
-// to wait for that source: see beginWait.
-func (f *Fleet) Successor(ctx context.Context, from mysqlctl.Server) (roster.Switch, error) {
-	r, done := f.Asking(CheckTime)
-	defer done()
-	list, err := r.lookAll(ctx, sourceParts, replicaParts|instance.Definers|instance.LockTrial)
-	if err != nil {
-		return roster.Switch{}, err
-	}
-	r.judgeAll(ctx, list)
-	replicas := slices.DeleteFunc(slices.Clone(list), func(l Listed) bool { return l.Name == from.Name })
-	despite := map[string][]string{}
-	for i, l := range replicas {
-		if l.onlySuspect { // otherwise, a failover would promote it after an outage
-			replicas[i].overruled, despite[l.Name] = true, suspectCodes(l)
-		} else if l.Obstacle != "" {
-			replicas[i].err = fmt.Errorf("%s: %s", l.Name, l.Obstacle)
-		}
-	}
-	to, err := r.best(replicas, health.BlocksSwitchover)
-	if err != nil {
-		return roster.Switch{}, r.beginWait(ctx, list, from, err)
-	}
-	return roster.Switch{To: to, Despite: despite[to]}, nil
 }

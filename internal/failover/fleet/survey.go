@@ -40,7 +40,7 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 	stamping, cancel := context.WithTimeout(ctx, CheckTime)
 	_ = f.Store.StampWrong(stamping)
 	cancel()
-	_ = r.rememberShutOut(ctx, list, source.Name) // the next survey tries again
+	_ = f.rememberShutOut(ctx, list, source.Name) // the next survey tries again
 	f.rememberLacks(ctx, before, list)
 	var replicas []Listed
 	var hindered health.Findings
@@ -64,6 +64,11 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 			s.Likely = &replicas[i]
 		}
 	}
+	isSuspect := func(name string) bool {
+		return slices.ContainsFunc(replicas, func(l Listed) bool { return l.Name == name && f.suspicion(l) != "" })
+	}
+	// A failover prefers an unfit replica to a suspect one, and does not wait for the source then.
+	avoided := s.Likely != nil && mode == variable.FailoverAuto && isSuspect(candidate) && !isSuspect(tried)
 	var choice Choice
 	if mode == variable.FailoverFollow || f.Host.Link().Refusal != "" {
 		choice, _ = f.Promoted(ctx) // the leader logs the error
@@ -83,11 +88,10 @@ func (f *Fleet) Survey(ctx context.Context, source mysqlctl.Server) (s Survey) {
 	switch {
 	case mode == variable.FailoverFollow:
 		s.None = choice.why
+	case avoided, err != nil && s.Likely != nil && mode == variable.FailoverAuto:
+		s.Candidate, s.None = tried, tried+": "+s.Likely.Findings.With(health.Unfit).Line()
 	case err != nil:
 		s.None = strings.ReplaceAll(err.Error(), "\n", "; ")
-		if s.Likely != nil && mode == variable.FailoverAuto {
-			s.Candidate, s.None = tried, tried+": "+s.Likely.Findings.With(health.Unfit).Line()
-		}
 	case mode == variable.FailoverAuto && len(hindered) > 0:
 		s.Candidate, s.None = candidate, source.Name+": "+hindered.Line()
 	default:

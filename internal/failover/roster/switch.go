@@ -51,8 +51,7 @@ type Switch struct {
 	Automatic bool `json:"automatic,omitempty"`
 	// Force allows a failover although the old source answers.
 	Force bool `json:"force,omitempty"`
-	// Despite has the codes of the refusals that the operator has overruled. A handover overrules those for
-	// suspect tables.
+	// Despite has the codes of the refusals that the operator has overruled.
 	Despite []string `json:"despite,omitempty"`
 	// Promoted reports that another tool has already promoted the new server. kingbus then only
 	// follows it.
@@ -93,6 +92,8 @@ type Switch struct {
 	Advances, OnlyLate bool `json:"-"`
 	// FirstAttempt means that this node has led since before the step was stored, and has not tried the step yet.
 	FirstAttempt bool `json:"-"`
+	// AwaitsReturn means that an automatic failover must not take a suspect replica yet.
+	AwaitsReturn bool `json:"-"`
 	// Drains means that StepDrain follows StepCheck.
 	Drains bool `json:"-"`
 	// Former is what StepCheck has found out about the old source, or nil.

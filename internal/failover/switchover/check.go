@@ -47,6 +47,7 @@ func (r *Runner) check(ctx context.Context, sw *roster.Switch, now *roster.Roste
 	}
 	sw.SemiSync = old.SemiSync
 	if sw.To == "" {
+		sw.AwaitsReturn = r.awaitsReturn(ctx, sw)
 		if sw.To, err = r.fleet.Choose(ctx, *sw, from, r.failed); err != nil {
 			return err
 		}

@@ -12,10 +12,10 @@ import (
 
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/base/notify"
+	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/routing"
-	"kingbus/internal/health"
 	"kingbus/internal/settings/variable"
 )
 
@@ -28,7 +28,7 @@ const (
 	electionTime    = 5 * time.Second  // without a majority
 	handoverSeconds = 10               // Switch.Seconds
 	handoverCheck   = 30 * time.Second // for StepCheck, with its hook
-	repeatTime      = time.Minute      // for the switchovers that cut nothing off
+	repeatTime      = time.Minute      // for a comparison, and for the switchovers that cut nothing off
 	repeatEvery     = 2 * time.Second  // between them, because each drain closes connections
 	cutOffTime      = time.Minute      // for the rollback of the writes that are cut off
 	handoverTime    = 3 * time.Minute  // for everything before the sessions end
@@ -37,8 +37,8 @@ const (
 // switchError is the error of a switchover that has left the source in its role.
 type switchError struct {
 	error
-	// early means that it has changed no server.
-	early bool
+	// passes means that it has changed no server, or that a comparison can end its cause.
+	passes bool
 }
 
 // HandOver prepares the stop of a server. "" names the one on this node's machine. If switchPatiently fails, HandOver
@@ -70,6 +70,9 @@ func (m *Commands) HandOver(ctx context.Context, name string) (roster.Handover, 
 			return m.cutOff(limited, s)
 		}, cutOffCode, roster.MigrationCode)
 	}
+	if errors.Is(err, fleet.ErrNoSuccessor) || errors.As(err, new(switchError)) {
+		err = m.fleet.BeginWait(limited, s, err)
+	}
 	if err != nil {
 		out.Reason = err.Error()
 	}
@@ -85,21 +88,8 @@ func (m *Commands) HandOver(ctx context.Context, name string) (roster.Handover, 
 	} else if now := m.fleet.Now(); !now.Same(before, roster.SwitchKey) && now.Last() != nil &&
 		now.Last().From == s.Name {
 		out.To = now.Last().To
-		if to, err := now.Server(out.To); err == nil && out.Reason == "" {
-			out.Reason = suspectRemark(now, to, s)
-		}
 	}
 	return out, nil
-}
-
-// suspectRemark names the doubts of a new source that the old one does not share, or returns "".
-func suspectRemark(now *roster.Roster, source, old mysqlctl.Server) string {
-	found := now.Wrong.SuspectBeyond(source.UUID, old.UUID)
-	if len(found) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%s may have wrong rows in %s, because %s. Keep the data of %s until `%s` finds them equal",
-		source.Name, found[0].Names(), found[0].Why(), old.Name, health.CompareCommand(old.Name))
 }
 
 // mayWrite reports whether a server is the source, or an end of a switch that is not decided.
@@ -138,12 +128,14 @@ func (m *Commands) cutOff(ctx context.Context, s mysqlctl.Server) error {
 }
 
 // switchPatiently repeats a switchover for repeatTime while it fails before its fence. A stall, a long write or a
-// migration usually ends by then, and applications keep writing meanwhile.
+// migration usually ends by then, and applications keep writing meanwhile. It also waits that long for the comparison
+// of a suspect replica. That wait begins no switch, because the leader does not compare during one.
 func (m *Commands) switchPatiently(ctx context.Context, s mysqlctl.Server) error {
 	for late := time.Now().Add(repeatTime); ; {
 		err := m.switchAway(ctx, s, func() error { return nil })
 		failed, _ := errors.AsType[switchError](err)
-		if !failed.early || !m.fleet.Host.Link().Followed || time.Until(late) < repeatEvery ||
+		passes := failed.passes || errors.As(err, new(fleet.Unsettled))
+		if !passes || !m.fleet.Host.Link().Followed || time.Until(late) < repeatEvery ||
 			!notify.Pause(ctx, repeatEvery) {
 			return err
 		}
@@ -172,14 +164,14 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare fu
 	if err := allowed(seen); err != nil {
 		return err
 	}
-	want, err := m.fleet.Successor(ctx, s)
+	to, err := m.fleet.Successor(ctx, s)
 	if err == nil {
 		err = prepare()
 	}
 	if err != nil {
 		return err
 	}
-	want.Seconds, want.Despite = handoverSeconds, append(want.Despite, despite...)
+	want := roster.Switch{To: to, Seconds: handoverSeconds, Despite: despite}
 	err = acrossElection(ctx, func(ctx context.Context) error {
 		_, err := m.fleet.Store.While(allowed).Begin(ctx, want, time.Now())
 		return err
@@ -191,7 +183,8 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare fu
 	case sw == nil || sw.Error == "":
 		return nil
 	case sw.Step == roster.StepFailed && sw.To == want.To:
-		return switchError{errors.New(sw.Error), len(sw.Took) == 1 || cancelledInDrain(sw)}
+		passes := len(sw.Took) == 1 || cancelledInDrain(sw) || leadsToSuspect(m.fleet.Now(), sw)
+		return switchError{errors.New(sw.Error), passes}
 	default:
 		return errors.New(sw.Error)
 	}

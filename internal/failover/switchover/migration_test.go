@@ -9,6 +9,7 @@ import (
 
 	"kingbus/internal/failover/ddlwatch"
 	"kingbus/internal/failover/fleet"
+	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/distrust"
@@ -140,6 +141,38 @@ func TestSuspectJustBefore(t *testing.T) {
 		}
 		s.stays(roster.StepCheck, health.SuspectTables, "d.t")
 	})
+}
+
+// TestHandOverAfterMigration: the last statement makes the replica suspect, and the watch reads it only in some step.
+func TestHandOverAfterMigration(t *testing.T) {
+	for _, step := range []roster.Step{roster.StepCheck, roster.StepDrain, roster.StepCatchUp} {
+		for compared, want := range map[time.Duration]string{50 * time.Second: "db2", time.Hour: ""} {
+			runBubble(t, compared.String()+" in "+string(step), func(t *testing.T) {
+				s, began := newMigrationScene(t), time.Now()
+				hostOf(s.r).link = func() fleet.Link { return fleet.Link{Followed: true} }
+				store, lead := s.r.fleet.Store, s.leader
+				s.r.cfg.DDL = func(ctx context.Context) (_ ddlwatch.Migration, err error) {
+					if store.Now().Last().Step == step {
+						x := distrust.Record{Reason: distrust.OwnValues, Origin: "1", Tables: []string{"d.t"}}
+						err = store.Suspect(ctx, mysqlctl.Server{Name: "db2", UUID: uuidTwo}, x)
+					}
+					return ddlwatch.Migration{}, err
+				}
+				equal := func(_ *roster.Roster, table distrust.Table, now time.Time) distrust.Table {
+					return table.End(func(distrust.Record) bool { return time.Since(began) > compared }, now)
+				}
+				s.leader = func() error { return errors.Join(store.ChangeWrong(t.Context(), equal), lead()) }
+				got := s.stop("db1")
+				waits := store.Now().Pause.Awaited("db1") != ""
+				if got.To != want || got.CutOff || waits != (want == "") {
+					t.Errorf("got %+v, and the pause %+v", got, store.Now().Pause)
+				}
+				if len(s.r.failed) > 0 {
+					t.Errorf("failovers avoid %v after the comparison", s.r.failed)
+				}
+			})
+		}
+	}
 }
 
 // TestHandOverRepeats: a handover cuts off only what has outlasted its minute.

@@ -51,7 +51,7 @@ var (
 // No server may become writable while another one is, or without all confirmed transactions. One
 // switch promotes at most one server. The commits of the source always wait for kingbus. In the end,
 // one server accepts writes, and no confirmed transaction is lost. world.replaces has the rules for
-// commits that a source has confirmed without kingbus.
+// commits that a source has confirmed without kingbus, and world.checkSuspicion those for suspect replicas.
 func TestModel(t *testing.T) {
 	need.NoRace(t)
 	need.Simulation(t)
@@ -131,6 +131,7 @@ type world struct {
 	faithful  bool              // replicas stay with a node that does not answer, as with MySQL's defaults
 	wrong     error
 	maria     bool // whether the servers are MariaDB
+	handsOver bool // whether a handover runs
 
 	semiSync  bool             // of the source, when the last link began
 	said      verdict.LossCode // the verdict that last allowed an automatic failover
@@ -264,6 +265,7 @@ func (w *world) opens(m *machine) {
 	if sw.Automatic && w.machine(sw.From).restored {
 		w.failed("a failover undoes the restore of %s: %+v", sw.From, sw)
 	}
+	w.checkSuspicion(m, sw)
 	w.promoted[sw.ID] = m.Name
 	w.replaces(m, sw)
 	if from := w.machine(sw.From); sw.Failover && !followedIn(w.settings).Stopped || !sw.Failover && !from.readOnly {

@@ -8,21 +8,20 @@ import (
 
 	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
-	"kingbus/internal/health/distrust"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/settings/variable"
 )
 
-// TestModelDiffer has replicas whose rows are known to differ, or are suspect.
+// TestModelDiffer has replicas whose rows are known to differ.
 func TestModelDiffer(t *testing.T) {
 	longModel(t)
 	inCalmWorld(t, false, func(w *world, ctx context.Context) {
 		w.locked(func() { w.machines[0].quiet = true })
 		w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 		w.playRejoins(ctx, variable.RejoinRebuild, []func(context.Context, *machine){
-			w.differingIsAvoided, w.differingWaits, w.differingNeedsWord, w.handoverAvoidsDiffering, w.suspectTakesOver,
-			w.suspectHandover, w.suspectTooLate, w.differingIsRebuilt,
+			w.differingIsAvoided, w.differingWaits, w.differingNeedsWord, w.handoverAvoidsDiffering,
+			w.differingIsRebuilt,
 		})
 	})
 }
@@ -103,72 +102,6 @@ func (w *world) handoverAvoidsDiffering(ctx context.Context, source *machine) {
 	time.Sleep(2 * decideTime)
 	w.expectSource(others[1], "although both replicas differ")
 	w.acceptDifferences(ctx)
-}
-
-// suspect gives servers one doubt about a table, and returns a function that ends all doubts.
-func (w *world) suspect(ctx context.Context, origin string, servers ...*machine) (end func()) {
-	x := distrust.Record{Reason: distrust.Restored, Origin: origin, Scope: distrust.Scope{Tables: []string{"d.t"}}}
-	for _, m := range servers {
-		err := w.leading().parts().Store.Suspect(ctx, m.Server, x)
-		w.expect(err == nil, "suspect: %v", err)
-	}
-	time.Sleep(lookTime)
-	return func() {
-		err := w.leading().parts().Store.ChangeWrong(ctx,
-			func(_ *roster.Roster, t distrust.Table, now time.Time) distrust.Table {
-				return t.End(func(r distrust.Record) bool { return r.Reason == x.Reason }, now)
-			})
-		w.expect(err == nil, "end: %v", err)
-	}
-}
-
-// suspectTakesOver: the failover goes on, promises nothing, and keeps the data of the old source.
-func (w *world) suspectTakesOver(ctx context.Context, old *machine) {
-	others := w.replicas(old, func(*machine) {})
-	w.suspect(ctx, "first", others[0])
-	w.refused(ctx, roster.Switch{To: others[0].Name, Seconds: 10}, "--despite suspect_tables`")
-	loss := w.leaderVerdict().Loss
-	w.expect(loss.Code == verdict.LossNothing && loss.Names(verdict.ExceptSuspect, true), "a spare: %+v", loss)
-	end := w.suspect(ctx, "second", others[1])
-	v := w.leaderVerdict()
-	w.expect(v.Loss.Code == verdict.LossUnknown && v.Failover.Code == verdict.FailoverReady, "before: %+v", v)
-	w.returnWith(old, past{})
-	sw := w.leading().parts().Store.Now().Last()
-	w.expect(strings.Contains(sw.Error, "may have wrong rows in d.t"), "%+v", sw)
-	w.left(ctx, old, "may have the only right rows of d.t")
-	w.expect(w.leaderVerdict().Loss.Code == verdict.LossUnknown, "after: %+v", w.leaderVerdict().Loss)
-	end()
-	w.rejoined(old)
-}
-
-// suspectHandover: a doubt that all servers share blocks nothing, and another one only an operator's switchover.
-func (w *world) suspectHandover(ctx context.Context, source *machine) {
-	others := w.replicas(source, func(m *machine) { m.quiet, source.quiet = true, true })
-	w.suspect(ctx, "shared", w.machines[:]...)
-	w.expect(w.leaderVerdict().Loss.Code == verdict.LossNothing, "shared: %+v", w.leaderVerdict().Loss)
-	sw := w.finish(ctx, roster.Switch{To: others[0].Name, Seconds: 10})
-	w.expect(sw.Step == roster.StepDone && sw.Error == "", "with a shared doubt: %+v", sw)
-	end := w.suspect(ctx, "replicas", source, others[1])
-	done := w.handOver(ctx, others[0])
-	w.expect(done.To != "" && strings.Contains(done.Reason, "may have wrong rows in d.t"), "%+v", done)
-	w.locked(others[0].restart)
-	end()
-}
-
-// suspectTooLate: a switchover names a doubt that has begun after its check.
-func (w *world) suspectTooLate(ctx context.Context, source *machine) {
-	to := w.replicas(source, func(m *machine) { m.quiet, source.quiet = true, true })[0]
-	store, ends := w.leading().parts().Store, make(chan func())
-	go func() {
-		now, err := store.Now(), ctx.Err()
-		for err == nil && (!now.Switching() || now.Last().Step == roster.StepCheck) {
-			now, err = store.Await(ctx, now.Revision)
-		}
-		ends <- w.suspect(ctx, "late", to)
-	}()
-	sw := w.finish(ctx, roster.Switch{To: to.Name, Seconds: 10})
-	w.expect(sw.Step == roster.StepDone && strings.Contains(sw.Error, "may have wrong rows in d.t"), "%+v", sw)
-	(<-ends)()
 }
 
 // differingIsRebuilt: the server with the finding has become the source. Only its own copy ends the difference, and

@@ -49,6 +49,8 @@ func TestModelHandover(t *testing.T) {
 // handOver runs the handover of a server at a node that does not lead.
 func (w *world) handOver(ctx context.Context, m *machine) roster.Handover {
 	n := w.follower()
+	w.locked(func() { w.handsOver = true })
+	defer w.locked(func() { w.handsOver = false })
 	done, err := NewCommands(n.runner.fleet).WithPorts(n.ports).HandOver(ctx, m.Name)
 	w.expect(err == nil, "the handover of %s: %v", m.Name, err)
 	return done

@@ -282,6 +282,7 @@ func (m *member) newRunner() *Runner {
 	cfg.Ports, m.port.drainer = m.ports, routing.NewDrainer(&m.port)
 	r := NewRunner(cfg)
 	r.cfg.Objection, r.cfg.Former, r.cfg.Note, r.now = m.objection, m.former, m.w.note, m.clock
+	r.cfg.AwaitsReturn = m.awaitsReturn
 	return r
 }
 

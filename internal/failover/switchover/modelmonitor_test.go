@@ -146,6 +146,9 @@ func (m *machine) tell(ending verdict.Ending) (seen bool) {
 			seen = seen || !s.from.cut
 		}
 	}
+	if seen && ending != verdict.EndUnknown {
+		m.endSeen = time.Now()
+	}
 	m.watchdogs = nil
 	return seen
 }

@@ -21,6 +21,9 @@ import (
 
 // machine is a MySQL server of the model. The world's mutex guards it.
 type machine struct {
+	// endSeen is when a node has last seen its process end.
+	endSeen time.Time
+
 	mysqlctl.Server
 	w    *world
 	up   bool

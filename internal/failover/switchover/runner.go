@@ -30,6 +30,8 @@ type Config struct {
 	Log     *slog.Logger
 	// Objection is Monitor.Objection. An automatic failover asks it until its fence. Optional.
 	Objection func() error
+	// AwaitsReturn is Monitor.AwaitsReturn. Optional.
+	AwaitsReturn func() bool
 	// Note is journal.Recorder.Note. Optional.
 	Note func(context.Context, journal.Event)
 	// Former is Monitor.Former. Without it, kingbus rejoins no server by itself.
@@ -143,7 +145,8 @@ func (r *Runner) lead(ctx context.Context) error {
 		}
 		byClients := sw.Step == roster.StepDrain || errors.As(err, new(mysqlctl.LongWrite)) ||
 			errors.As(err, new(migrationError))
-		if next.Step == roster.StepFailed && !sw.OnlyLate && !byClients {
+		suspect := !sw.Failover && leadsToSuspect(r.fleet.Now(), sw) // a mark would outlast the comparison
+		if next.Step == roster.StepFailed && !sw.OnlyLate && !byClients && !suspect {
 			r.failed[sw.To] = time.Now()
 		}
 		if next.Step == sw.Step { // this step is repeated until it succeeds

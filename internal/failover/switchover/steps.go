@@ -58,6 +58,9 @@ func (r *Runner) catchUp(ctx context.Context, sw *roster.Switch, from, to mysqlc
 		if err := r.transfer(ctx, sw, set, to); err != nil {
 			return err
 		}
+		if err := r.refuseSuspect(ctx, sw, from, to); err != nil {
+			return err
+		}
 		if err := r.unfollow(ctx, sw); err != nil {
 			return err
 		}
@@ -290,9 +293,7 @@ func (r *Runner) attachOld(ctx context.Context, sw *roster.Switch, old, source m
 	if crash := r.fleet.Now().Relaxed(source.UUID).Crash; crash.ID != "" {
 		others = fmt.Errorf("%s: %s: see `kingbus check`", source.Name, crash.Finding(source.Name, source.Maria()).Text)
 	}
-	// A migration can end while a switchover waits for it, which is too late for a refusal.
-	unaccepted := sw.Failover || !sw.Promoted && !sw.Overrules(health.SuspectTables) &&
-		!sw.Overrules(health.UnverifiedCopy) && !sw.Overrules(health.CrashedTables)
+	unaccepted := sw.Failover || !sw.Promoted && !overrulesSuspicion(sw)
 	if remark := suspectRemark(r.fleet.Now(), source, old); remark != "" && unaccepted {
 		others = errors.Join(others, errors.New(remark))
 	}

@@ -59,6 +59,9 @@ func estimateOf(f Facts, v Failover) *Estimate {
 	tried := f.Auto && f.Pause == 0 && f.NoCandidate != "" && v.Obstacle == f.NoCandidate
 	if v.Code == FailoverReady || v.Code == FailoverAfterCrash || tried {
 		seconds, after = max(f.Detection, f.Delay).Seconds(), "a crash of the source"
+		if f.wouldSpareSuspect() {
+			seconds = max(seconds, ReturnTime.Seconds())
+		}
 	}
 	wait := b.Seconds()
 	if b.Transactions > 0 {

@@ -197,6 +197,8 @@ func obstacle(f Facts) (why, next string) {
 		return paused, "wait, or end the pause with `kingbus source resume-failover`"
 	case f.Pause > 0:
 		return paused, byHand(f) + ". When the pause ends, kingbus tries a failover by itself"
+	case f.sparesSuspect():
+		return awaitsReturn(f)
 	case f.NoCandidate != "":
 		return f.NoCandidate, "`kingbus server list` shows what each server lacks"
 	}

@@ -20,10 +20,3 @@ func withShutOut(out Summary, f Facts) Summary {
 }
 
 const repairAccount = "`kingbus check --goal failover` says how to repair the account, or to accept that"
-
-// awaitsReturn returns the obstacle and the next step for Facts.Awaited.
-func awaitsReturn(f Facts) (why, next string) {
-	return "kingbus waits for the source to return from its planned stop, because " + f.Awaited,
-		"start the source. If it stays down, run " + f.failover() + ". After five minutes, kingbus " +
-			"tries that by itself. `kingbus check --goal failover` says how to repair the replica"
-}

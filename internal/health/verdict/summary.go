@@ -168,11 +168,16 @@ func unacknowledged(f Facts, cause, next string) Writes {
 	return w
 }
 
+// needsSource reports whether the start of a lost source is better than a failover.
+func (f Facts) needsSource() bool {
+	return f.Ending == EndShutdown || f.Unwatched || f.Awaited != "" || f.sparesSuspect()
+}
+
 // failoverCommand returns the command that replaces a lost source, if that is up to an operator, and if nothing
 // speaks against it.
 func failoverCommand(v Failover, f Facts) string {
 	if v.Code != FailoverManual && v.Code != FailoverBlocked || !f.Managed || f.NoCandidate != "" ||
-		f.Ending == EndShutdown || f.Unwatched || f.Emergency || f.runsAgain() || f.UnacceptedLoss() != "" {
+		f.needsSource() || f.Emergency || f.runsAgain() || f.UnacceptedLoss() != "" {
 		return ""
 	}
 	return "kingbus failover"
@@ -189,7 +194,7 @@ func replacement(v Failover, f Facts) string {
 		return "start the source, or let the other tool promote a server"
 	case f.Emergency:
 		return emergencyNext(f)
-	case v.Code == FailoverBlocked && (f.Ending == EndShutdown || f.Unwatched || f.Awaited != ""):
+	case v.Code == FailoverBlocked && f.needsSource():
 		return v.Next
 	}
 	return byHand(f)

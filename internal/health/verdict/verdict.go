@@ -74,6 +74,8 @@ type Facts struct {
 	// Witnessed means that a node has a direct connection, which tells a crash from a shutdown.
 	Witnessed bool
 	Ending    Ending
+	// Ended is how long this node has known that the source's process has ended.
+	Ended time.Duration
 	// Unwatched means that a node has started, and that no other node has watched the source meanwhile. It lasts
 	// until kingbus has caught up with the source, or until the source shows that it has only crashed.
 	Unwatched bool
@@ -108,6 +110,9 @@ type Facts struct {
 	// they have suspect tables that another server does not share. SuspectSpares has the other such replicas that a
 	// failover may promote.
 	Differing, Suspect, SuspectSpares []string
+	// LastResort names the suspect tables of the candidate, or is "". Without a candidate, it is set if each replica
+	// has such tables.
+	LastResort string
 	// WantsSkipping means that kingbus_source_syncs is innodb. SkipsBinlogSync means that the source has the record of
 	// that state. NoSkipping is why the leader does not allow it, or "".
 	WantsSkipping, SkipsBinlogSync bool
@@ -155,7 +160,9 @@ type Verdict struct {
 }
 
 // Of returns the verdict.
-func Of(f Facts) Verdict { return Verdict{writesOf(f), lossOf(f), withPause(failoverOf(f), f)} }
+func Of(f Facts) Verdict {
+	return Verdict{writesOf(f), lossOf(f), withPause(withReturn(failoverOf(f), f), f)}
+}
 
 // Writes says whether applications can write, as far as kingbus knows.
 type Writes struct {

@@ -37,7 +37,8 @@ func acceptLoss() Definition {
 			Key: "failover-accept-loss", Default: "false", Before: "switch-hook", Set: setAcceptLoss,
 			Help: "whether an automatic failover may lose confirmed commits: false, after-crash (without strict " +
 				"semi-sync, if a node has seen the source crash) or true (also after a shutdown that kingbus could " +
-				"not read, and if the source may still run, which can leave two servers that confirm writes)",
+				"not read, and if the source may still run, which can leave two servers that confirm writes). " +
+				"With either, a failover to a suspect replica does not wait for a crashed source",
 		},
 		check: func(x sql.Value) (sql.Value, error) {
 			var v Values

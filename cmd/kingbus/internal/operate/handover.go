@@ -26,12 +26,13 @@ The systemd drop-in of docs/restart.md#hand-over-at-each-stop runs this command 
 
 The source switches over to the best replica, if failover is auto and not paused. If that
 is refused or cancelled, for example because of a long write or a migration, kingbus repeats it
-for a minute. Then it cuts off the writes, and tries once more.
+for a minute. Then it cuts off the writes, and tries once more. It never takes a replica with
+suspect tables, but waits within that minute for their comparison.
 
 If the server stays the source, kingbus ends the sessions of its applications, and it refuses
 writes. A server that is about to stop becomes the source only if you name it in a failover.
-If applications cannot log in to the replica, automatic failover waits for the source. These
-effects last until the server restarts, or for five minutes.
+If the replica is suspect, has other settings, or would lock applications out, automatic failover
+waits for the source. These effects last until the server restarts, or for five minutes.
 
 With --unit, the command needs no node to end the sessions. It then logs in at the socket, as
 root or with /root/.my.cnf. If the sessions do not end, it kills the server, unless that is read-only.`,
