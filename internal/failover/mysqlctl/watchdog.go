@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -27,9 +28,9 @@ import (
 // and so can a shutdown between two statements. MariaDB closes both at a shutdown, as in a crash.
 //
 // A machine that returns from a power loss resets each connection at its next packet, so one session can seem to
-// outlive the other. After a reset, the Watchdog therefore probes the other session. A server in its shutdown still
-// has that socket, and a new kernel resets it. Two resets are no crash, in which the kernel closes the idle session
-// in order: the server may have ended in any way.
+// outlive the other. The Watchdog therefore probes the idle session each second, and the other one after a reset. A
+// server in its shutdown still has that socket, and a new kernel resets it. Two resets are no crash, in which the
+// kernel closes the idle session in order: the server may have ended in any way.
 type Watchdog struct {
 	// Direct reports that the server sees the address and port of this side's sockets.
 	Direct bool
@@ -51,6 +52,9 @@ type sessionEnd struct {
 
 func (e sessionEnd) reset() bool { return errors.Is(e.err, syscall.ECONNRESET) }
 
+// silent reports whether the sleeping session has had no response within answerTime.
+func (e sessionEnd) silent() bool { return errors.Is(e.err, os.ErrDeadlineExceeded) }
+
 const (
 	// watchdogSleep must end within answerTime. DO SLEEP and SELECT SLEEP would report success at a
 	// shutdown. It sleeps only once, so a server that was frozen answers as soon as it runs again. A second
@@ -62,6 +66,8 @@ const (
 	usuallyAtOnce = 50 * time.Millisecond
 	// probeTime is enough for two probes of the idle session. A shutdown must be reported before a failover begins.
 	probeTime = 2 * time.Second
+	// maxProbes is the kernel's limit. Probes without an answer must not end a session, because they prove nothing.
+	maxProbes = 127
 )
 
 // errFull is returned if a session has got the connection that MySQL reserves for administrators.
@@ -195,6 +201,7 @@ func (w *Watchdog) listen(ctx context.Context) {
 		conn := w.idler.Conn()
 		conn.SetTimeouts(0, answerTime)
 		_ = conn.SetDeadline(time.Time{})
+		dialer.WatchPeer(conn.NetConn(), maxProbes)
 		_, err := conn.NetConn().Read(make([]byte, 1)) // only an error can arrive
 		w.ended <- sessionEnd{err, time.Now(), true}
 	})
@@ -206,14 +213,12 @@ func (w *Watchdog) probe() time.Duration {
 	case !w.first.reset():
 		return atOnce
 	case !w.first.idle:
-		dialer.WatchPeer(w.idler.Conn().NetConn())
+		dialer.WatchPeer(w.idler.Conn().NetConn(), maxProbes)
 		return probeTime
 	}
 	// While a statement is not acknowledged, the kernel sends no probe, and repeats the statement ever more rarely.
 	// The long wait delays no shutdown, which never resets the idle session.
-	sleeper := w.sleeper.Conn().NetConn()
-	dialer.WatchPeer(sleeper)
-	_ = sleeper.SetReadDeadline(time.Time{}) // it fails only if that session has ended, too
+	dialer.WatchPeer(w.sleeper.Conn().NetConn(), maxProbes)
 	return answerTime
 }
 
@@ -222,7 +227,7 @@ func (w *Watchdog) second(ctx context.Context, limit time.Duration, open verdict
 	select {
 	case end := <-w.ended:
 		switch {
-		case ctx.Err() != nil, w.first.reset() && end.reset():
+		case ctx.Err() != nil, w.first.reset() && (end.reset() || end.silent()): // as if it had timed out first
 			return verdict.EndUnknown
 		case closed(end.err) && end.at.Sub(w.first.at) <= atOnce:
 			return verdict.EndCrash

@@ -1,9 +1,14 @@
 package mysqlctl
 
 import (
+	"io"
+	"os"
+	"syscall"
 	"testing"
+	"time"
 
 	"kingbus/internal/health/verdict"
+	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/mysqltest"
 )
 
@@ -52,6 +57,24 @@ func TestSameSocket(t *testing.T) {
 	} {
 		if got := sameSocket(tc.shown, tc.local); got != tc.want {
 			t.Errorf("%q for %s: %v", tc.shown, tc.local, got)
+		}
+	}
+}
+
+// TestSecondSession has the two ends that follow a short power loss, in the order in which the timeout comes last.
+func TestSecondSession(t *testing.T) {
+	for name, tc := range map[string]struct {
+		first, second error
+		want          verdict.Ending
+	}{
+		"a reset and a timeout":      {syscall.ECONNRESET, os.ErrDeadlineExceeded, verdict.EndUnknown},
+		"a reset and error 1053":     {syscall.ECONNRESET, &wire.Error{Code: wire.ErServerShutdown}, verdict.EndShutdown},
+		"an orderly end and silence": {io.EOF, os.ErrDeadlineExceeded, verdict.EndShutdown},
+	} {
+		w := &Watchdog{first: sessionEnd{err: tc.first, idle: true}, ended: make(chan sessionEnd, 1)}
+		w.ended <- sessionEnd{err: tc.second}
+		if got := w.second(t.Context(), time.Hour, verdict.EndSession); got != tc.want {
+			t.Errorf("%s: the ending is %d, want %d", name, got, tc.want)
 		}
 	}
 }

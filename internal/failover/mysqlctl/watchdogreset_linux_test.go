@@ -29,11 +29,10 @@ func TestResetSessions(t *testing.T) {
 	}{
 		"a new kernel resets the sleeping session first": {func(own [2]net.Conn, far [2]*net.TCPConn) {
 			forget(t, far[:]...)
-			dialer.WatchPeer(own[sleeper])
+			dialer.WatchPeer(own[sleeper], maxProbes)
 		}, verdict.EndUnknown},
-		"a new kernel resets the idle session first": {func(own [2]net.Conn, far [2]*net.TCPConn) {
+		"a new kernel resets the idle session first": {func(_ [2]net.Conn, far [2]*net.TCPConn) {
 			forget(t, far[:]...)
-			dialer.WatchPeer(own[idler])
 		}, verdict.EndUnknown},
 		"two resets at once are no crash": {func(_ [2]net.Conn, far [2]*net.TCPConn) {
 			reset(far[sleeper])

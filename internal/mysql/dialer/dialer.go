@@ -201,7 +201,7 @@ func (d *Dialer) adopt(in *login) bool {
 		}
 		return false
 	}
-	WatchPeer(*socket)
+	WatchPeer(*socket, 3)
 	if d.hangs == nil {
 		d.hangs, d.pending = map[string]*hang{}, map[*login]struct{}{}
 	}
@@ -276,14 +276,14 @@ func (in *login) discard() {
 	}
 }
 
-// WatchPeer makes a connection fail within seconds if the other machine has restarted, or is
-// unreachable. The kernel of a server that hangs answers these probes.
-func WatchPeer(c net.Conn) {
+// WatchPeer probes a silent connection each second, so that it fails as soon as the other machine is back from a
+// restart, or after some probes without an answer. The kernel of a server that hangs answers them.
+func WatchPeer(c net.Conn, probes int) {
 	if wrapped, ok := c.(interface{ NetConn() net.Conn }); ok {
 		c = wrapped.NetConn()
 	}
 	if tcp, ok := c.(*net.TCPConn); ok {
-		often := net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3}
+		often := net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: probes}
 		_ = tcp.SetKeepAliveConfig(often) // otherwise, the default probes find it later
 	}
 }
