@@ -30,6 +30,8 @@ type trial struct {
 	source, replica, leader *machine
 	// term is that of the last leader that the trial has seen.
 	term uint64
+	// during is what the status has last said during the fault.
+	during string
 
 	customers customers
 	metrics   *recording
@@ -91,7 +93,9 @@ func (r *trial) report() {
 	}
 	slices.Sort(r.notes)
 	if err := r.judge(); err != nil {
-		r.t.Errorf("%s\n%v\n%s\nto repeat: -cases '^%s$'", r.row(), err, strings.Join(r.notes, "\n"), r.single)
+		// The summary of test/tier has only the first line.
+		r.t.Errorf("%s %s\n%v\n%s\nto repeat: -cases '^%s$'",
+			r.row(), r.during, err, strings.Join(r.notes, "\n"), r.single)
 	} else if r.pause > promisedPause || r.command != "" {
 		r.t.Logf("%s\n%s", r.row(), strings.Join(r.notes, "\n"))
 	} else {
@@ -204,6 +208,7 @@ func (r *trial) observe() {
 		present, r.pause = r.customers.waits()
 		r.stuck, r.lasted = r.customers.flow(hit), time.Since(r.began)
 		if err == nil {
+			r.during = s.Verdict.Failover.Text + " | " + s.Verdict.Loss.Text
 			r.admitted = r.admitted || present > promisedPause && s.Verdict.Writes.Code != verdict.WritesFree
 			r.deposed = r.deposed || s.Node.Leader && s.Cluster.Leader != r.leader.name
 			r.replaced = r.replaced || s.Source.Connected && s.Source.ServerID == r.replica.server.ServerID
