@@ -122,7 +122,8 @@ func (f *Follower) withChanges(ctx context.Context, d Definitions, all Suspects,
 		if err != nil {
 			return nil, err
 		}
-		if x.Recurs = true; x.Why != "" && (x.More || len(x.Tables) > 0) {
+		x.Recurs = true
+		if x.Why != "" && (x.More || len(x.Tables) > 0) {
 			all.Add(x)
 		}
 	}

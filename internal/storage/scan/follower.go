@@ -230,7 +230,8 @@ func (f *Follower) define(tx *Transaction, s *Statement, e Effect, why string) {
 	f.move(e, keys)
 	if why != "" && !wasEmpty {
 		x := SuspectOf(tx, why, e.Tables...)
-		if x.More = e.Unknown; len(e.Moves) > 0 { // ALTER TABLE can also rename its table
+		x.More = e.Unknown
+		if len(e.Moves) > 0 { // ALTER TABLE can also rename its table
 			x.Tables = e.After(e.Tables[:1])
 		}
 		f.suspects.Add(x)

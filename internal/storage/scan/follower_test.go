@@ -143,7 +143,8 @@ type model map[string]modelTable
 func (m model) server() shown {
 	s := shown{}
 	for name, table := range m {
-		if s[name] = instance.Unordered; table.keyed {
+		s[name] = instance.Unordered
+		if table.keyed {
 			s[name] = instance.ByPrimaryKey
 		}
 	}
