@@ -183,13 +183,21 @@ groups:
           next_step: "kingbus check shows the finding and its fix"
       - alert: KingbusDataAtRisk
         # This includes a server that kingbus could not check.
-        expr: max by (job, code, server) (kingbus_findings{code=~"binlog_filter|unverified_copy|crashed_unsynced|crashed_relaxed|rows_differ|missing_tables"}) > 0
+        expr: max by (job, code, server) (kingbus_findings{code=~"binlog_filter|unverified_copy|crashed_unsynced|crashed_relaxed|missing_tables"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "a failover could lose rows because of {{ $labels.server }}: {{ $labels.code }}"
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#{{ $labels.code }}"
           next_step: "kingbus check shows the finding and its fix"
+      - alert: KingbusRowsDiffer
+        # The finding does not pass by itself, and ends the automatic failover to this server.
+        expr: max by (job, server) (kingbus_findings{code="rows_differ"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "a comparison has found different rows at {{ $labels.server }}"
+          runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#rows_differ"
+          next_step: "kingbus check names the tables, and says how to repair them"
       - alert: KingbusCandidateBehind
         expr: max by (job, code, server) (kingbus_findings{code=~"applier_blocked|applier_lag", unknown="false"}) > 0
         for: 10m

@@ -59,7 +59,7 @@ func (c comparing) changeUUID(how, name string) {
 
 // begin begins a comparison. The function records it. A table is name=, name! or name?, and "all" makes it full.
 func (c comparing) begin(source, replica string) func(tables ...string) string {
-	before, t := c.store.Comparisons(), api.ComparedTables{Source: source, Replica: replica, Began: time.Now()}
+	before, t := c.store.Comparisons(), roster.ComparedTables{Source: source, Replica: replica, Began: time.Now()}
 	lists := map[byte]*[]string{'=': &t.Equal, '!': &t.Different, '?': &t.Unverified}
 	return func(tables ...string) string {
 		for _, table := range tables {
@@ -68,7 +68,7 @@ func (c comparing) begin(source, replica string) func(tables ...string) string {
 			}
 			t.Full = t.Full || table == "all"
 		}
-		body, _ := json.Marshal(api.NewComparison(before, t))
+		body, _ := json.Marshal(roster.NewResult(before, t))
 		w := send(c.server, "POST", "/api/v1/comparisons", "application/json", string(body))
 		if w.Code != http.StatusOK || len(body) > 4096 {
 			c.Fatalf("%d bytes: %d %s", len(body), w.Code, w.Body)

@@ -36,6 +36,8 @@ type Credentials interface {
 	Exposure() password.Exposure
 	// AdvanceRotation stores a stage of a rotation, all or nothing.
 	AdvanceRotation(ctx context.Context, q password.RotationStage) error
+	// KeepBackupPassword stores the account for backups, unless the cluster must not have it, or cannot yet.
+	KeepBackupPassword(ctx context.Context, q password.Keep) (password.Kept, error)
 }
 
 // ErrLoggedPassword is returned by Credentials if each statement for an account would show its password.

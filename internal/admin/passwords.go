@@ -35,3 +35,19 @@ func (s *Server) advanceRotation(ctx context.Context, _ *http.Request, q passwor
 	}
 	return fmt.Sprintf("rotate the password of %q: %s", q.User, q.Stage), err
 }
+
+func (s *Server) keepBackupPassword(
+	ctx context.Context, _ *http.Request, q password.Keep,
+) (password.Kept, string, error) {
+	if s.cfg.Logins == nil {
+		return password.Kept{}, "", fail(api.CodeNotFound, "this node manages no servers")
+	}
+	if err := q.Check(); err != nil {
+		return password.Kept{}, "", &failure{api.CodeBadRequest, err, ""}
+	}
+	kept, err := s.cfg.Logins.KeepBackupPassword(ctx, q)
+	if q.DryRun {
+		return kept, "", err
+	}
+	return kept, fmt.Sprintf("store the password of %q", q.User), err
+}

@@ -150,6 +150,7 @@ func (s *Server) passwordRoutes() []route {
 	return []route{
 		serveExchange(s, api.OpReadPasswords, s.readPasswords),
 		serveChange(s, api.OpAdvanceRotation, s.advanceRotation),
+		serveExchange(s, api.OpKeepBackupPassword, s.keepBackupPassword),
 	}
 }
 

@@ -74,6 +74,8 @@ type Standing struct {
 	Differences []Difference
 	// Records are its open ones in the table of package distrust, and SourceRecords are those of the source.
 	Records, SourceRecords []distrust.Record
+	// Leader says what the leader does about the suspect tables of each of the Records, by its ID.
+	Leader map[string]Settling
 	// Untracked is why kingbus would not notice a crash with relaxed syncs, or "".
 	Untracked string
 	// Left is why kingbus does not rejoin this former source by itself, or "".

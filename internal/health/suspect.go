@@ -25,6 +25,30 @@ func tableFlags(s distrust.Scope) (flags string) {
 	return flags
 }
 
+// Settling is how far the leader has got with the suspect tables of a record.
+type Settling struct {
+	// Ended means that it compares them no more.
+	Ended bool
+	// Unverified had no verdict at its last attempt. Locking are left to the timer.
+	Unverified, Locking distrust.Scope
+}
+
+// text returns a sentence that precedes the advice for an operator.
+func (s Settling) text() string {
+	switch {
+	case !s.Unverified.Empty() && s.Ended:
+		return "the leader could not verify " + s.Unverified.Names() + ", and has given up. By hand, "
+	case !s.Unverified.Empty():
+		return "the leader could not verify " + s.Unverified.Names() + ", and will try again. By hand, "
+	case !s.Locking.Empty():
+		return "the leader leaves " + s.Locking.Names() + " to the timer, because writers of MyISAM and Aria " +
+			"tables would wait. Before that, "
+	case s.Ended:
+		return ""
+	}
+	return "wait until the leader has compared the tables. The status shows its progress. By hand, "
+}
+
 func suspectTables(c *Case) (all Findings) {
 	for _, r := range c.Records {
 		if !r.Reason.Suspect() || r.Reason.HasKey() {
@@ -44,9 +68,11 @@ func suspectTables(c *Case) (all Findings) {
 			f.Next = c.compareAdvice(tableFlags(r.Scope)) + ", and ends this finding for each equal table. " +
 				"If a difference does not matter, run `" + f.AcceptCommand() + "`"
 		}
-		if !r.Recurs.IsZero() {
-			f.Next = "the REPLACE has run repeatedly, so change it to INSERT … ON DUPLICATE KEY UPDATE, and wait " +
-				"for a minute after the last one. Then, " + f.Next
+		if s, byLeader := c.Leader[r.ID]; byLeader && c.Source != nil && c.Channel.Delay() == 0 {
+			f.Next = s.text() + f.Next
+		} else if !r.Recurs.IsZero() {
+			f.Next = "such a statement has run repeatedly, so stop or change it, and wait for a minute after the " +
+				"last one. Then, " + f.Next
 		}
 		all = append(all, f)
 	}

@@ -67,6 +67,10 @@ var (
 	OpAdvanceRotation = change[password.RotationStage]("POST /api/v1/passwords/rotation", "advanceRotation", MayChange,
 		"Store a stage of `kingbus server rotate-password`",
 		takes("a stage of a rotation"), internal)
+	OpKeepBackupPassword = exchange[password.Keep, password.Kept]("POST /api/v1/passwords/backup",
+		"keepBackupPassword", MayChange,
+		"Store the password of the account for backups, with which the leader compares suspect tables",
+		takes("an account"), internal)
 )
 
 // ChangeServer changes the priority of a managed server, or the account at it. Missing fields stay as they are.

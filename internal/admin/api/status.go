@@ -6,6 +6,7 @@ import (
 
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/budget"
+	"kingbus/internal/failover/autocompare"
 	"kingbus/internal/failover/detect"
 	"kingbus/internal/failover/placement"
 	"kingbus/internal/health"
@@ -67,6 +68,8 @@ type Status struct {
 	SemiSync semisync.SourceStatus `json:"semi_sync"`
 	// Replicas are the clients that read the binlog from this node.
 	Replicas []Replica `json:"replicas"`
+	// Comparing has the replicas whose suspect tables the leader compares now, or waits to compare.
+	Comparing []autocompare.Progress `json:"comparing,omitempty"`
 	// Rewinds is missing if no server was rewound.
 	Rewinds *RewindStatus `json:"rewinds,omitempty"`
 	// Slots are the slots of the cluster, and what they hold back.

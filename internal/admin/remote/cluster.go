@@ -192,6 +192,15 @@ func (c Cluster) Rejoin(ctx context.Context, name string) error {
 	return err
 }
 
+// KeepBackupPassword implements prepare.Cluster.
+func (c Cluster) KeepBackupPassword(ctx context.Context, q password.Keep) (password.Kept, error) {
+	kept, err := api.OpKeepBackupPassword.Call(ctx, c.Client, q)
+	if api.HasCode(err, api.CodeBadRequest) {
+		err = prepare.Final(err)
+	}
+	return kept, err
+}
+
 // Passwords implements prepare.Running.
 func (c Cluster) Passwords(ctx context.Context) (password.Passwords, error) {
 	return api.OpReadPasswords.Call(ctx, c.Client, api.None{})

@@ -12,6 +12,8 @@ const (
 	// A condition ends when it has been absent for endAfter. If it has come back within forgetAfter, it must be
 	// absent for flappingEndAfter.
 	endAfter, flappingEndAfter, forgetAfter = 2 * time.Minute, 30 * time.Minute, time.Hour
+	// passingGrace is how much longer a passing condition may last, because the findings follow its end with a delay.
+	passingGrace = 30 * time.Second
 	// maxStep limits the time for which one look counts, because the node may have been frozen.
 	maxStep = 15 * time.Second
 	// maxOpen limits the conditions in the stored record.
@@ -29,10 +31,13 @@ type mark struct {
 	present, absent time.Duration
 	open, hasEnded  bool
 	told            bool // at the last look
+	// passing is that of View when the condition was last present. Such a condition counts from zero each time, so that
+	// the short suspicions of several migrations do not add up.
+	passing bool
 }
 
 // look returns the lasting conditions, the worst ones first. told are those that the receiver knows.
-func (t *tracker) look(now time.Time, present, told []condition, hides func(subject) bool) (open []condition) {
+func (t *tracker) look(now time.Time, present, told []condition, v View) (open []condition) {
 	step := min(now.Sub(cmp.Or(t.looked, now)), maxStep)
 	t.looked = now
 	for _, c := range slices.Concat(present, told) {
@@ -43,11 +48,18 @@ func (t *tracker) look(now time.Time, present, told []condition, hides func(subj
 	for s, m := range t.marks {
 		if i := index(present, s); i >= 0 {
 			m.level, m.present, m.absent = present[i].Level, m.present+step, 0
-		} else if !m.open || !hides(s) {
+			m.passing = v.passing(s)
+		} else if !m.open || !v.hides(s) {
 			m.absent += step
 		}
-		known := index(told, s) >= 0
-		m.judge(known, severity.Delay(s.Code, m.level))
+		known, delay := index(told, s) >= 0, severity.Delay(s.Code, m.level)
+		if m.passing {
+			delay += passingGrace
+		}
+		if m.passing && m.absent > 0 {
+			m.present = 0
+		}
+		m.judge(known, delay)
 		if m.open {
 			open = append(open, condition{s, m.level})
 		} else if m.absent >= forgetAfter && !known {

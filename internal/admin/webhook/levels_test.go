@@ -91,13 +91,28 @@ func TestCorruptLog(t *testing.T) {
 func TestRowsDiffer(t *testing.T) {
 	run(t, func(w *world) {
 		w.view.Facts.Findings = []health.Finding{health.Difference{ID: "a"}.Finding("db2", false, false)}
-		w.expect(long, "began rows_differ db2")
+		w.expect(3*lookEvery, "began rows_differ db2")
 		w.view.Facts.Findings = []health.Finding{health.Unreachable("db2", "refused")}
 		w.pass(long)
 		differs := func(c condition) bool { return c.Code == health.RowsDiffer }
 		if open := w.nodes[0].told.Open; !slices.ContainsFunc(open, differs) {
 			t.Errorf("got %v", open)
 		}
+	})
+}
+
+// TestShortSuspicions: comparisons that end within five minutes send nothing, however many there are.
+func TestShortSuspicions(t *testing.T) {
+	run(t, func(w *world) {
+		suspect := []health.Finding{{ID: health.SuspectTables, Server: "db2"}}
+		for range 3 {
+			w.view.Facts.Findings = suspect
+			w.expect(5 * time.Minute)
+			w.view.Facts.Findings = nil
+			w.expect(3 * lookEvery)
+		}
+		w.view.Facts.Findings = suspect
+		w.expect(6*time.Minute, "began suspect_tables db2")
 	})
 }
 

@@ -137,7 +137,7 @@ func (n *Notifier) look(ctx context.Context) {
 	if n.alone {
 		told = append(told, v.ofNode(noLeader))
 	}
-	open := n.tracker.look(time.Now(), slices.Concat(present, n.reported()), told, v.hides)
+	open := n.tracker.look(time.Now(), slices.Concat(present, n.reported()), told, v)
 	if !n.hook.address.IsZero() {
 		if time.Since(n.hook.skippedAt) >= skipShown && (n.accepts.Load() || !v.Leads) {
 			n.hook.skipped = nil

@@ -141,6 +141,12 @@ func isSent(f health.Finding) bool {
 	return !f.Unknown && !inVerdict && !onlyCDC
 }
 
+// passing reports whether a condition is due to suspect tables, whose comparison usually ends it by itself.
+func (v View) passing(s subject) bool {
+	return s.Code == health.SuspectTables || s.Code == health.UnverifiedCopy ||
+		s.Code == "loss_unknown" && v.Facts.Linked && len(v.Facts.Suspect) > 0
+}
+
 // hides reports whether the node cannot see a condition now. Its absence is then not its end.
 func (v View) hides(s subject) bool {
 	down := func(m cluster.MemberStatus) bool { return m.Name == s.Name && !m.Self && !m.Up }

@@ -199,6 +199,8 @@ func incidentSettings() []Record {
 		{Setting, "copying/", 12, nil, "the copy that a managed server is getting, by name"},
 		{Setting, "compared/", 11, nil, "the last comparison of a managed server with the source, by name"},
 		{Setting, CompareTimerKey, 12, nil, "the last success and the last failure of regular comparisons"},
+		{Setting, CompareLoginKey, LeaderCompares, nil, "the account with which the leader compares suspect tables"},
+		{Setting, SettlingKey, LeaderCompares, nil, "the tables that the leader has finished, postponed or must skip"},
 		{Setting, LacksKey, 12, nil, "the variables, accounts, plugins and events that servers lack of a source"},
 		{Setting, "unverified/", 7, nil, "why the last copy to a managed server may lack rows, by name"},
 		{
@@ -344,6 +346,7 @@ func failoverReports() []Record {
 			"how a node has seen the source end, and which server the leader would promote",
 		},
 		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},
+		{Report, "comparing", LeaderCompares, nil, "how far the leader has compared the suspect tables of each replica"},
 		{Report, "hang", 9, nil, "how long a voter has seen a commit hang in the source"},
 		{
 			Report, "backlog", 7, map[string]uint16{"scan": 9},

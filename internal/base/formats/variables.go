@@ -16,6 +16,13 @@ const LacksKey = "lacks"
 // CompareTimerKey is the setting with the outcome of the regular comparisons.
 const CompareTimerKey = "compare-timer"
 
+// CompareLoginKey is the setting with the account for backups, with which the leader compares suspect tables.
+// SettlingKey has the progress of these comparisons. The archive gets neither.
+const (
+	CompareLoginKey = "compare-login"
+	SettlingKey     = "settling"
+)
+
 // Variable declares a variable of SET GLOBAL. Older nodes log an error for an unknown variable, and
 // ignore its value.
 type Variable struct {
@@ -70,5 +77,6 @@ func Variables() []Variable {
 		{Name: "kingbus_archive_unencrypted", Since: 12},
 		{Name: "kingbus_source_syncs", Since: 10},
 		{Name: "kingbus_primary_accept_window", Since: 13},
+		{Name: "kingbus_compare_suspects", Since: 13},
 	}
 }

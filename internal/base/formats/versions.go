@@ -18,6 +18,8 @@ const (
 	ArchiveMinimum = 7
 	// LongTerm is for pinned, monthly and yearly backups, which an older leader would remove.
 	LongTerm = 8
+	// LeaderCompares is for the password with which the leader compares suspect tables, and all that follows from it.
+	LeaderCompares = 13
 )
 
 // Version describes a data format for docs/format/records.md.

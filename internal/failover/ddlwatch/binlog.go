@@ -199,6 +199,9 @@ func (r *reading) events(in *scan.Reader, tx *scan.Transaction) (ddl scan.Effect
 		if err != nil {
 			return ddl, err
 		}
+		if e.Statement != nil && !e.Statement.Comment {
+			r.logbook.note(e.Statement)
+		}
 		effect := r.follower.Event(tx, e)
 		if effect == nil {
 			continue

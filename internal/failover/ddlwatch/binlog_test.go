@@ -90,7 +90,7 @@ func newSite(t *testing.T) *site {
 	s := &site{T: t, stream: historytest.Empty(t), writer: historytest.NewWriter(t)}
 	s.Watcher = Watcher{
 		Fleet: fleet.New(s.stream, host{source: "db1:3306"}, nil), Binlog: &catalogue.Catalogue{Stream: s.stream},
-		Dial: s.dial, Log: slog.New(slog.DiscardHandler),
+		Dial: s.dial, Log: slog.New(slog.DiscardHandler), logbook: new(logbook),
 	}
 	for name, uuid := range map[string]string{"db1": historytest.SourceUUID, "r1": replicaUUID} {
 		server := mysqlctl.Server{Name: name, Host: name, Port: 3306, User: "u", UUID: uuid}

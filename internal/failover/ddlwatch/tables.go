@@ -91,7 +91,9 @@ func scopeOf(tables []lexer.TableName, more bool) distrust.Scope {
 }
 
 // follows reports whether the tables of a record follow DDL.
-func follows(r distrust.Record) bool { return r.Open() && r.Reason == distrust.OwnValues }
+func follows(r distrust.Record) bool {
+	return r.Open() && (r.Reason == distrust.OwnValues || r.Reason == distrust.Repeated)
+}
 
 // concerns reports whether move changes a table.
 func concerns(ddl scan.Effect, t distrust.Table) bool {

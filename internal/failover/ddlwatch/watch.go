@@ -1,8 +1,9 @@
-// Package ddlwatch notices two ways in which DDL can make a replica differ from its source, and stores them in the
-// table of package distrust. So a switchover needs no time to find them. Both watches run on the leader, and no commit
+// Package ddlwatch notices three ways in which DDL can make a replica differ from its source, and stores them in the
+// table of package distrust. So a switchover needs no time to find them. The watches run on the leader, and no commit
 // waits for them.
 //
 //   - objects.go finds the tables and other objects that a replica lacks, because their DDL was not logged.
+//   - loads.go finds the tables that were created or loaded again at the source without the binlog.
 //   - binlog.go finds the logged DDL that gives each server its own values, such as a new AUTO_INCREMENT column.
 //     It also finds the REPLACE that costs a replica its child rows, and tells a switchover when a migration has
 //     last run.
@@ -26,18 +27,19 @@ type Watcher struct {
 	Dial mysqlctl.Dialer
 	Log  *slog.Logger
 
-	asks chan chan<- caughtUp
+	asks    chan chan<- caughtUp
+	logbook *logbook
 }
 
 // New returns a Watcher.
 func New(f *fleet.Fleet, binlog *catalogue.Catalogue, dial mysqlctl.Dialer, log *slog.Logger) Watcher {
-	return Watcher{f, binlog, dial, log, make(chan chan<- caughtUp)}
+	return Watcher{f, binlog, dial, log, make(chan chan<- caughtUp), new(logbook)}
 }
 
 // Run watches until ctx ends.
 func (w Watcher) Run(ctx context.Context) error {
 	var group sync.WaitGroup
-	for _, work := range []func(context.Context){w.watchObjects, w.watchBinlog} {
+	for _, work := range []func(context.Context){w.watchObjects, w.watchLoads, w.watchBinlog} {
 		group.Go(func() { fleet.WhileLeading(ctx, w.Fleet.Stream, work) })
 	}
 	group.Wait()

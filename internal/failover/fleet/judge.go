@@ -86,6 +86,7 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 		c.Left = former.Left
 	}
 	c.Records, c.SourceRecords = f.Now().Wrong.Open(l.login.UUID), f.Now().Wrong.Open(mysqlctl.UUIDOf(now.Source))
+	c.Leader = f.Now().Settling(l.login.UUID, mysqlctl.UUIDOf(now.Source))
 	c.Rebuilds = f.Host.Variables().Rejoin == variable.RejoinRebuild
 	c.OwnSyncs = f.Now().Relaxed(l.state.UUID).Own
 	if link.Expiring != nil {

@@ -33,6 +33,7 @@ func (s *Store) Accept(ctx context.Context, findings health.Findings) error {
 				return nil, err
 			}
 		}
+		now.acceptTables(keyed, values)
 		for _, f := range findings {
 			recorded, err := now.acceptRecord(f, values)
 			switch {

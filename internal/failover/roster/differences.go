@@ -201,11 +201,14 @@ type Compared struct {
 func (s *Store) Comparisons() []Compared {
 	now, all := s.Now(), []Compared{}
 	for _, x := range now.servers {
-		all = append(all, Compared{
-			x.Name, x.UUID, now.LastComparison(x), now.Differences(x.UUID), now.suspects(x.UUID), now.unproven(x.UUID),
-		})
+		all = append(all, now.Compared(x))
 	}
 	return all
+}
+
+// Compared returns what comparisons have shown about a managed server.
+func (r *Roster) Compared(x mysqlctl.Server) Compared {
+	return Compared{x.Name, x.UUID, r.LastComparison(x), r.Differences(x.UUID), r.suspects(x.UUID), r.unproven(x.UUID)}
 }
 
 // Result is the result of a comparison.
@@ -220,49 +223,55 @@ type Result struct {
 	// Settled has an entry for each difference and record that the list of comparisons had at the beginning, by its ID.
 	// It names those of its tables that are equal now, or no longer exist. A later difference stays as it is.
 	Settled map[string][]string `json:"settled,omitempty"`
+
+	// rest has the IDs of the records whose unnamed tables the leader has settled, in one comparison or in several.
+	rest map[string]bool
 }
 
 // RecordComparison stores the result of a comparison.
 func (s *Store) RecordComparison(ctx context.Context, c Result, ended time.Time) error {
-	return s.Update(ctx, func(now *Roster) (Change, error) {
-		name := now.nameOf(c.Replica)
-		if name == "" {
-			return nil, ErrNoServer
-		}
-		last := Comparison{UUID: c.Replica, With: now.nameOf(c.Source), Ended: ended, Counts: c.Counts}
-		if last.With == "" {
-			last.With = c.Source
-		}
-		before := now.Of(name).compared
-		if c.Full {
-			last.LastFull = ended
-		} else if before.UUID == c.Replica {
-			last.LastFull = before.LastFull
-		}
-		all := differing.all(now)
-		for _, d := range differing.all(now) {
-			all = now.settle(all, d, c)
-		}
-		all = add(all, Difference{
-			UUID: c.Replica, Other: c.Source, With: last.With, Found: ended,
-			Tables: c.Tables, More: c.Different > len(c.Tables),
-		})
-		removed := slices.IndexFunc(all, func(d Difference) bool { return now.nameOf(d.UUID) == "" })
-		if removed >= 0 && len(all) > maxDifferences {
-			all = slices.Concat(all[:removed], all[removed+1:])
-		}
-		values := now.changeTable(Change{}, func(t distrust.Table, _ time.Time) distrust.Table {
-			if before.UUID == c.Replica && before.Passed() && t.Checked[strings.ToLower(c.Replica)].IsZero() {
-				return t.Check(c.Replica, before.Ended) // an older version has recorded it
-			}
-			return t
-		})
-		values[comparedPrefix+name], values[formats.DifferencesKey] = meta.Encode(last), differing.encode(now, all)
-		if t := now.compareTimer; c.Full && !t.Done.IsZero() {
-			values[formats.CompareTimerKey] = meta.Encode(compareTimer{Every: t.Every, Done: ended})
-		}
-		return now.settleRecords(values, c), nil
+	return s.Update(ctx, func(now *Roster) (Change, error) { return now.withResult(c, ended) })
+}
+
+// withResult returns the change that stores the result of a comparison.
+func (r *Roster) withResult(c Result, ended time.Time) (Change, error) {
+	name := r.nameOf(c.Replica)
+	if name == "" {
+		return nil, ErrNoServer
+	}
+	last := Comparison{UUID: c.Replica, With: r.nameOf(c.Source), Ended: ended, Counts: c.Counts}
+	if last.With == "" {
+		last.With = c.Source
+	}
+	before := r.Of(name).compared
+	if c.Full {
+		last.LastFull = ended
+	} else if before.UUID == c.Replica {
+		last.LastFull = before.LastFull
+	}
+	all := differing.all(r)
+	for _, d := range differing.all(r) {
+		all = r.settle(all, d, c)
+	}
+	all = add(all, Difference{
+		UUID: c.Replica, Other: c.Source, With: last.With, Found: ended,
+		Tables: c.Tables, More: c.Different > len(c.Tables),
 	})
+	removed := slices.IndexFunc(all, func(d Difference) bool { return r.nameOf(d.UUID) == "" })
+	if removed >= 0 && len(all) > maxDifferences {
+		all = slices.Concat(all[:removed], all[removed+1:])
+	}
+	values := r.changeTable(Change{}, func(t distrust.Table, _ time.Time) distrust.Table {
+		if before.UUID == c.Replica && before.Passed() && t.Checked[strings.ToLower(c.Replica)].IsZero() {
+			return t.Check(c.Replica, before.Ended) // an older version has recorded it
+		}
+		return t
+	})
+	values[comparedPrefix+name], values[formats.DifferencesKey] = meta.Encode(last), differing.encode(r, all)
+	if t := r.compareTimer; c.Full && !t.Done.IsZero() {
+		values[formats.CompareTimerKey] = meta.Encode(compareTimer{Every: t.Every, Done: ended})
+	}
+	return r.settleRecords(values, c), nil
 }
 
 // settle returns the list without what a comparison has disproved of one difference.

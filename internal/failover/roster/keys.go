@@ -108,6 +108,7 @@ var clusterKeys = map[string]func(*Roster, []byte){
 	NodesKey:                func(r *Roster, v []byte) { lenient(v, &r.Nodes) },
 	formats.LacksKey:        func(r *Roster, v []byte) { lenient(v, &r.Lacks) },
 	formats.CompareTimerKey: func(r *Roster, v []byte) { lenient(v, &r.compareTimer) },
+	formats.SettlingKey:     func(r *Roster, v []byte) { lenient(v, &r.settling) },
 	rewindPrefix: func(r *Roster, v []byte) {
 		var w RewindRecord
 		if err := meta.Decode(v, &w); err != nil {

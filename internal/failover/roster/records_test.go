@@ -52,6 +52,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[SourceValues](t, formats.Setting, ValuesKey)
 	formattest.Check[[]health.Lack](t, formats.Setting, formats.LacksKey)
 	formattest.Check[compareTimer](t, formats.Setting, formats.CompareTimerKey)
+	formattest.Check[settling](t, formats.Setting, formats.SettlingKey)
 	formattest.Check[Pause](t, formats.Setting, PauseKey)
 	formattest.Check[[]mysqlctl.Node](t, formats.Setting, NodesKey)
 	formattest.Check[uint64](t, formats.Setting, attendedKey)

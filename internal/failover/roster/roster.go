@@ -49,6 +49,7 @@ type Roster struct {
 	failovers storedFailovers
 
 	compareTimer compareTimer
+	settling     settling
 }
 
 // Record is what the cluster has recorded under the name of a server.

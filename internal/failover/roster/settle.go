@@ -31,7 +31,7 @@ func (c Result) right(x distrust.Record) distrust.Scope {
 	case c.Passed() && (seen || !x.Found.IsZero() && x.Found.Before(c.Began)):
 		return distrust.Scope{Tables: x.Tables, More: true}
 	case seen:
-		return distrust.Scope{Tables: equal, More: c.Full && c.Unverified == 0}
+		return distrust.Scope{Tables: equal, More: c.Full && c.Unverified == 0 || c.rest[x.ID]}
 	}
 	return distrust.Scope{}
 }

@@ -38,11 +38,13 @@ const (
 	// Missing: it has caught up, but lacks tables or other objects of the source.
 	Missing Reason = "missing"
 	// Unlogged: two backups of the source differ by more than the binlog between them. Unreplicated: it was a replica
-	// at that time.
+	// at that time, or when a table was loaded at the source without the binlog.
 	Unlogged     Reason = "unlogged"
 	Unreplicated Reason = "unreplicated"
 	// OwnValues: it has applied DDL that gives each server its own values, or a REPLACE that costs it child rows.
 	OwnValues Reason = "own_values"
+	// Repeated takes the place of OwnValues for a statement that recurs, while its tables were last found equal.
+	Repeated Reason = "repeated"
 	// Restored: it comes from a restore that had a doubt. Copied: the donor of its rebuild had a record.
 	Restored Reason = "restored"
 	Copied   Reason = "copied"
@@ -87,8 +89,9 @@ var reasons = map[Reason]struct {
 	Tested:       {ownKey | unlogged, "a backup test has found different rows"},
 	Missing:      {unlogged, "it has caught up, but lacks objects of the source"},
 	Unlogged:     {unlogged, "a backup test has found changes that are in no binlog"},
-	Unreplicated: {suspect | replicated, "a backup test has found changes at its source that are in no binlog"},
+	Unreplicated: {suspect | replicated, "kingbus has found changes at its source that are in no binlog"},
 	OwnValues:    {sudden | suspect | replicated, "it has applied a statement that can give it other rows"},
+	Repeated:     {verified, "it keeps applying a statement that has not given it other rows so far"},
 	Restored:     {suspect, "it comes from a restore that had a doubt"},
 	Copied:       {sudden | suspect, "it is a copy of a server that may have wrong rows"},
 	Merged:       {unlogged, "kingbus has found more faults of servers than it can keep apart"},

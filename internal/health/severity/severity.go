@@ -59,7 +59,7 @@ func LevelOf(f health.Finding) string {
 // Delay returns how long a condition must last before it is sent.
 func Delay(code, level string) time.Duration {
 	switch code {
-	case "backup_failed", "compare_failed", health.SuspectedCorruption: // they do not pass by themselves
+	case "backup_failed", "compare_failed", health.SuspectedCorruption, health.RowsDiffer: // none passes by itself
 		return 0
 	case "writes_blocked", "writes_unknown", "loss_possible", "no_leader":
 		if level == Critical {

@@ -24,6 +24,7 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
@@ -51,6 +52,11 @@ type Config struct {
 	Check func(context.Context) error
 	// Progress may be nil. all is an estimate, or 0.
 	Progress func(text string, done, all uint64)
+	// Guide is nil unless the comparison runs without an operator.
+	Guide Guide
+	// After has transactions that the source must show before the comparison begins. With semi-sync, others can know
+	// of a transaction before the source has committed it.
+	After gtid.Set
 }
 
 // DefaultWait is the default of Config.Wait.
@@ -65,9 +71,10 @@ type run struct {
 	format  string
 	checked time.Time         // when checkRoles has last run
 	listed  []lexer.TableName // all tables that list has seen, in order
-	// waiting are the tables with suspects, and held is the memory that the suspects take.
-	waiting []*table
-	held    int
+	// waiting are the tables with suspects. held is the memory that the suspects take, and room its limit.
+	waiting    []*table
+	held, room int
+	guided     guided
 	// replaced has each table whose walk has begun. It is true if another table may have taken the name since.
 	replaced map[lexer.TableName]bool
 	// renamed means that a server has run a statement that can rename a table.
@@ -86,11 +93,17 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		cfg.Progress = func(string, uint64, uint64) {}
 	}
 	r := &run{Config: cfg, result: Result{Began: time.Now().UTC(), Tables: []Table{}}}
-	r.replaced = map[lexer.TableName]bool{}
+	r.replaced, r.room = map[lexer.TableName]bool{}, maxHeld
+	if cfg.Guide != nil {
+		r.room = firstHeld
+	}
 	if err := r.open(ctx); err != nil {
 		return Result{}, err
 	}
-	stopped := r.catchUp(ctx)
+	stopped := r.awaitSource(ctx)
+	if stopped == nil {
+		stopped = r.catchUp(ctx)
+	}
 	tables, err := r.list(ctx)
 	if err != nil && stopped == nil {
 		return Result{}, err
@@ -99,7 +112,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		stopped = r.compare(ctx, tables)
 	}
 	// A table that is gone may only have another name now.
-	if stopped == nil && (r.renamed || slices.ContainsFunc(tables, func(t table) bool { return t.skipped == gone })) {
+	if stopped == nil && (r.renamed || slices.ContainsFunc(tables, func(t table) bool { return t.skipped == Gone })) {
 		tables, stopped = r.repeat(ctx, tables)
 	}
 	if stopped != nil && ctx.Err() != nil {
@@ -224,10 +237,14 @@ func (r *run) compare(ctx context.Context, tables []table) error {
 	if err := r.followLoad(ctx); err != nil {
 		return err
 	}
+	r.guided = guided{tables: tables, reported: time.Now()}
 	for i := range tables {
 		t := &tables[i]
 		if t.doubt != "" { // its schema is unreadable
 			continue
+		}
+		if i > 0 && r.Guide != nil && r.Guide.Enough() {
+			break
 		}
 		t.progress = fmt.Sprintf("comparing %s (table %d of %d)", ShortName(t.TableName), i+1, len(tables))
 		r.replaced[t.TableName] = false
@@ -238,13 +255,18 @@ func (r *run) compare(ctx context.Context, tables []table) error {
 		if err := r.finish(ctx, t); err != nil {
 			return err
 		}
-		if err := r.rest(ctx); err != nil {
+		if err := r.between(ctx); err != nil {
 			return err
 		}
 	}
 	if err := r.rounds(ctx); err != nil {
 		return err
 	}
+	return r.checkNames(ctx)
+}
+
+// checkNames checks the roles, and finds all tables whose verdicts may belong to other tables by now.
+func (r *run) checkNames(ctx context.Context) error {
 	if err := r.checkRoles(ctx); err != nil || !r.renamed {
 		return err
 	}
@@ -279,24 +301,28 @@ func (r *run) conclude(tables []table, stopped error) {
 	if stopped != nil {
 		res.Verdict, res.Full, res.Stopped = Unverified, false, stopped.Error()
 	}
-	for i := range tables {
-		t := &tables[i]
-		if t.skipped != "" {
-			res.Skipped = append(res.Skipped, Skipped{t.TableName, t.skipped})
-			continue
-		}
-		if r.isStale(*t) {
-			t.doubt = replacedReason
-		}
-		t.conclude(r.format)
-		if t.Verdict != Equal && res.Verdict != Different {
-			res.Verdict = t.Verdict
-		}
-		res.Tables = append(res.Tables, t.Table)
+	for _, t := range tables {
+		r.add(res, t)
 	}
 	if len(res.Tables) == 0 && len(res.Skipped) > 0 { // no row was read, so there is no evidence
 		res.Verdict, res.Full = Unverified, false
 	}
+}
+
+// add adds the verdict of a table to a result.
+func (r *run) add(res *Result, t table) {
+	if t.skipped != "" {
+		res.Skipped = append(res.Skipped, Skipped{t.TableName, t.skipped})
+		return
+	}
+	if r.isStale(t) {
+		t.doubt = replacedReason
+	}
+	t.conclude(r.format)
+	if t.Verdict != Equal && res.Verdict != Different {
+		res.Verdict = t.Verdict
+	}
+	res.Tables = append(res.Tables, t.Table)
 }
 
 // table is the work on one table.

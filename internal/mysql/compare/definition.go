@@ -77,13 +77,14 @@ func (d *definitions) same(later *definitions) bool {
 // rowless has the engines whose tables lose their rows at a restart, or read them from elsewhere.
 var rowless = []string{"MEMORY", "BLACKHOLE", "MRG_MYISAM", "FEDERATED", "SPIDER", "CONNECT", "SPHINX"}
 
-const gone = "it was dropped or renamed during the comparison"
+// Gone is why a table is skipped that neither server has any more.
+const Gone = "it was dropped or renamed during the comparison"
 
 // skipped returns why the table has no rows to compare, or "".
 func (d *definitions) skipped() string {
 	switch a, b := d.tables[source], d.tables[replica]; {
 	case a == nil && b == nil:
-		return gone
+		return Gone
 	case a != nil && b != nil && a.Engine == b.Engine && slices.Contains(rowless, strings.ToUpper(a.Engine)):
 		return "the engine " + a.Engine + " keeps no lasting rows of its own"
 	}

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
-	"strconv"
-	"strings"
 
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
@@ -55,39 +52,11 @@ func (r *run) noteRenames(ctx context.Context) error {
 
 // tableIDs returns identities.ids.
 func (s *session) tableIDs(ctx context.Context) (map[lexer.TableName]uint64, error) {
-	sql := "SELECT /*+ MAX_EXECUTION_TIME(50000) */ name, table_id FROM information_schema.innodb_tables"
-	if s.plain.MariaDB() {
-		sql = "SET STATEMENT max_statement_time = 50 FOR " +
-			"SELECT name, table_id FROM information_schema.innodb_sys_tables"
-	}
-	rows, err := s.rows(ctx, 2, sql)
+	ids, err := instance.TableIDs(ctx, s, s.plain.MariaDB())
 	if errors.As(err, new(unverifiedError)) {
 		return nil, nil // without ids, each table counts as replaced
 	}
-	ids := make(map[lexer.TableName]uint64, len(rows))
-	for _, row := range rows {
-		id, _ := strconv.ParseUint(string(row[1]), 10, 64) // 0 is no id
-		ids[innodbName(string(row[0]))] += id
-	}
 	return ids, err
-}
-
-var (
-	partitionSuffix = regexp.MustCompile(`#[pP]#.*`)
-	encodedLetter   = regexp.MustCompile(`@[0-9a-f]{4}`)
-)
-
-// innodbName returns the table for a name such as "my@002dshop/orders#p#p0". It leaves the letters that servers encode
-// with two characters as they are, so such a table has no id.
-func innodbName(file string) lexer.TableName {
-	decode := func(name string) string {
-		return encodedLetter.ReplaceAllStringFunc(name, func(code string) string {
-			n, _ := strconv.ParseUint(code[1:], 16, 16) // the pattern has checked it
-			return string(rune(n))
-		})
-	}
-	schema, name, _ := strings.Cut(partitionSuffix.ReplaceAllString(file, ""), "/")
-	return lexer.TableName{Schema: decode(schema), Table: decode(name)}
 }
 
 // isStale reports whether a table has a verdict that may belong to another table.

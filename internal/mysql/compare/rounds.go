@@ -101,9 +101,10 @@ func (r *run) suspect(ctx context.Context, t *table, s *suspect) error {
 	}
 	s.seen, t.suspects = make([]sighting, size), append(t.suspects, s)
 	r.held += 300 + len(s.key.id()) + 56*size
-	if r.held < maxHeld {
+	if r.held < r.room {
 		return nil
 	}
+	r.room = min(maxHeld, 4*r.room)
 	return r.rounds(ctx)
 }
 
@@ -123,9 +124,15 @@ func (r *run) rounds(ctx context.Context) error {
 		if err := r.round(ctx, tables, round); err != nil {
 			return err
 		}
+		if r.Guide == nil || !r.guided.differs {
+			continue
+		}
+		if err := r.report(ctx); err != nil {
+			return err
+		}
 	}
 	for _, t := range tables {
-		if t.Different >= maxDifferent && !t.walked {
+		if !t.walked && (t.Different >= maxDifferent || t.Different > 0 && r.Guide != nil) {
 			t.doubt = "the rest of the table was not compared"
 		}
 		if err := r.finish(ctx, t); err != nil {
@@ -249,6 +256,7 @@ func (s *session) columnNames(ctx context.Context, n lexer.TableName) (cells, er
 
 // confirm adds a suspect that differs to the result.
 func (r *run) confirm(ctx context.Context, t *table, s *suspect) {
+	r.guided.differs = r.guided.differs || t.Different == 0
 	counts := [2]uint64{s.reads[source].at(0), s.reads[replica].at(0)}
 	switch {
 	case t.lacks != "":

@@ -41,16 +41,6 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestInnoDBName(t *testing.T) {
-	for file, want := range map[string]string{
-		"shop/orders": "shop.orders", "my@002dshop/a@002fb#p#p0#sp#s1": "`my-shop`.`a/b`", "d/t#P#p1": "d.t",
-	} {
-		if got := ShortName(innodbName(file)); got != want {
-			t.Errorf("%s: got %s, want %s", file, got, want)
-		}
-	}
-}
-
 // FuzzShow: whatever a server sends, the output is short and printable.
 func FuzzShow(f *testing.F) {
 	for _, value := range []string{"", "1e5", "\x1b[2J", "\xff\xfe", "é'\\", string(make([]byte, 999))} {

@@ -59,6 +59,9 @@ func (r *run) pause(ctx context.Context, d time.Duration) error {
 // rest pauses for as long as MaxLoad demands after the statements so far. A busy server answers more slowly, and so
 // it gets longer pauses.
 func (r *run) rest(ctx context.Context) error {
+	if err := r.hold(ctx); err != nil {
+		return err
+	}
 	if err := r.followLoad(ctx); err != nil {
 		return err
 	}
@@ -95,6 +98,22 @@ func (s *session) read(ctx context.Context, part instance.Part) (instance.State,
 		err = fmt.Errorf("the %s: %w", s.role(), err)
 	}
 	return state, err
+}
+
+// awaitSource waits until the source shows the transactions of Config.After.
+func (r *run) awaitSource(ctx context.Context) error {
+	if r.After.IsEmpty() {
+		return nil
+	}
+	s := r.servers[source]
+	err := r.await(ctx, "a commit at the source", func() (bool, error) {
+		now, err := s.read(ctx, instance.GTIDs)
+		return now.Lacks(r.After).IsEmpty(), err
+	})
+	if err != nil || !s.plain.MariaDB() {
+		return err
+	}
+	return r.awaitBinlog(ctx, s)
 }
 
 // catchUp waits until the replica shows all that the source has committed. It goes by GTIDs, because the replica

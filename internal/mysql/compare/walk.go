@@ -33,6 +33,9 @@ func (r *run) walk(ctx context.Context, t *table) (err error) {
 	if t.skipped = t.definitions.skipped(); t.skipped != "" {
 		return nil
 	}
+	if t.skipped = r.leftOut(t); t.skipped != "" {
+		return nil
+	}
 	if t.lacks = t.definitions.lacks(); t.lacks != "" { // DDL may be on its way to the replica
 		return r.suspect(ctx, t, &suspect{})
 	}
@@ -61,7 +64,7 @@ func (r *run) walk(ctx context.Context, t *table) (err error) {
 			}
 		}
 		r.Progress(t.progress, t.Rows, max(t.Rows, t.definitions.rows))
-		if err := r.rest(ctx); err != nil {
+		if err := r.between(ctx); err != nil {
 			return err
 		}
 	}

@@ -71,6 +71,9 @@ func (c *Keeper) Rotating() []string { return password.Unfinished(c.Stream.Setti
 // AdvanceRotation implements admin.Credentials.
 func (c *Keeper) AdvanceRotation(ctx context.Context, q password.RotationStage) error {
 	return meta.Decide(ctx, c.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
+		if q.Stage == password.End && c.keepsOut(q.User) && now.Values[password.KeyPrefix+q.User] == nil {
+			return nil, nil // the request is repeated, and the leader has removed the password since
+		}
 		values, err := password.Advance(now, q)
 		if err == nil {
 			values[formats.UnloggedPasswordsKey] = meta.Encode(password.AdvanceUnlogged(now, q, c.accounts(now)))
@@ -80,6 +83,7 @@ func (c *Keeper) AdvanceRotation(ctx context.Context, q password.RotationStage) 
 		}
 		logins, err := c.loginsWith(ctx, now, q)
 		maps.Copy(values, logins)
+		maps.Copy(values, password.FollowRotation(now, q))
 		maps.Copy(values, c.Users.WithReadsPassword(now, account.Login{User: q.User, Password: q.Password}))
 		return values, err
 	})

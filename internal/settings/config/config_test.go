@@ -133,6 +133,7 @@ var samples = map[string]string{
 	"archive-retain-yearly":           "7",
 	"hidden-statement-tables":         "ops.beat",
 	"loopback-clients":                "keep",
+	"compare-suspects":                "timer",
 	"leader-placement":                "near-source",
 	"backup-overdue":                  "8d",
 	"log-format":                      "json",

@@ -1,12 +1,38 @@
 package password
 
 import (
+	"encoding/json"
 	"testing"
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/test/kit/formattest"
 )
+
+func TestBackup(t *testing.T) {
+	formattest.Check[Backup](t, formats.Setting, formats.CompareLoginKey)
+	use := RotationStage{Stage: Use, User: "backup", Password: "new"}
+	if got := FollowRotation(meta.Settings{}, use); got != nil {
+		t.Errorf("a rotation has stored the password by itself: %s", got)
+	}
+	now := meta.Settings{Values: map[string]json.RawMessage{
+		formats.CompareLoginKey: meta.Encode(Backup{"backup", "old"}),
+		KeyPrefix + "backup":    meta.Encode(Rotated{Current: "old", Next: "new"}),
+	}}
+	if got, _ := BackupOf(meta.Settings{Values: FollowRotation(now, use)}); got != (Backup{"backup", "new"}) {
+		t.Errorf("after a rotation: %+v", got)
+	}
+	if got := FollowRotation(now, RotationStage{Stage: Use, User: "admin", Password: "new"}); got != nil {
+		t.Errorf("the rotation of another account changes %s", got)
+	}
+	if got := Forget(now, "backup"); len(got) != 1 {
+		t.Errorf("an unfinished rotation needs its passwords: %s", got)
+	}
+	now.Values[KeyPrefix+"backup"] = meta.Encode(Rotated{Current: "new"})
+	if got := Forget(now, "backup"); len(got) != 2 {
+		t.Errorf("a password stays: %s", got)
+	}
+}
 
 func TestRecord(t *testing.T) {
 	formattest.Check[Rotated](t, formats.Setting, KeyPrefix)

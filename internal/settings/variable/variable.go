@@ -63,6 +63,8 @@ type Values struct {
 	LoopbackClients string
 	// LeaderPlacement is PlacementOff or PlacementNearSource.
 	LeaderPlacement string
+	// CompareSuspects is CompareByLeader or CompareByTimer.
+	CompareSuspects string
 	// PrimaryNetworks are the clients that primary-listen admits, for input.ParseNetworks. "" is not set.
 	PrimaryNetworks string
 	// PrimaryAcceptWindow lets primary-listen pass quick responses without a question to the source.
@@ -119,7 +121,7 @@ const (
 func Definitions() []Definition {
 	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), steering(),
 		rejoin(), sourceSyncs(), placement(), reads(), networks(), window(), loopback(), hiddenStatements(),
-		plainText())
+		plainText(), comparing())
 }
 
 // retention returns the variables that define which binlog files are removed.

@@ -65,6 +65,7 @@ func set() (map[string]sql.Value, Values) {
 		"kingbus_source_tls":                          sql.String("required"),
 		"kingbus_archive_unencrypted":                 sql.Bool(true),
 		"kingbus_primary_accept_window":               sql.Bool(true),
+		"kingbus_compare_suspects":                    sql.String("timer"),
 		"kingbus_rejoin":                              sql.String("clean"),
 		"kingbus_source_syncs":                        sql.String("innodb"),
 		"kingbus_primary_networks":                    sql.String("10.0.1.0/24"),
@@ -96,7 +97,7 @@ func set() (map[string]sql.Value, Values) {
 		PrimaryAcceptWindow: true,
 		Failover:            FailoverAuto, ReadsFrom: "db2:3306",
 		PrimaryNetworks: "10.0.1.0/24", SourceSyncs: SyncsInnoDB,
-		SourceTLS: "required", ArchiveUnencrypted: true,
+		SourceTLS: "required", ArchiveUnencrypted: true, CompareSuspects: CompareByTimer,
 	}
 }
 

@@ -36,7 +36,8 @@ type Plan struct {
 
 	rotatesBackup bool
 	needsAccounts bool // an account lacks more than the privileges for comparisons
-	optional      int  // the number of steps that only grant those privileges
+	optional      int  // the number of steps that only comparisons need
+	keepsBackup   bool // the cluster lacks the password for backups
 }
 
 // Step is one change of a server or of the cluster, or a wait.
@@ -120,6 +121,7 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 			return nil, err
 		}
 	}
+	p.lookAtBackupPassword(ctx)
 	p.plan()
 	return p, nil
 }
@@ -162,6 +164,7 @@ func (p *Plan) plan() {
 		}
 	}
 	p.planSemiSync()
+	p.planBackupPassword()
 	for _, s := range p.replicas() {
 		if p.copies(s) {
 			p.planCopy(s)

@@ -78,6 +78,7 @@ type Cluster interface {
 	SetPriority(ctx context.Context, name string, p mysqlctl.Priority) error
 	Add(ctx context.Context, s mysqlctl.Server) error
 	Rejoin(ctx context.Context, name string) error
+	KeepBackupPassword(ctx context.Context, q password.Keep) (password.Kept, error)
 }
 
 // View is the state of a cluster.

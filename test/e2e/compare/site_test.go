@@ -50,7 +50,8 @@ func TestCompare(t *testing.T) {
 				{"load", underLoad}, {"shapes", shapes}, {"output", output}, {"accounts", accounts},
 				{"doubts", doubts}, {"replace", replaceParent}, {"ahead", replicaAhead}, {"stops", stops},
 				{"cascade", cascadedHistory}, {"swap", swappedNames}, {"unfound", unfoundKey}, {"repair", repairTable},
-				{"objects", missingObjects}, {"numbered", numberedRows}, {"roles", changedRoles},
+				{"objects", missingObjects}, {"numbered", numberedRows}, {"leader", leaderCompares},
+				{"roles", changedRoles},
 			} {
 				t.Run(c.name, func(t *testing.T) {
 					s.write(t, "DROP DATABASE IF EXISTS d; CREATE DATABASE d")
@@ -100,10 +101,9 @@ func newSite(t *testing.T, flavour mysqltest.Flavour) *site {
 	s.node = rig.NewProcess(t, dir, "n1", s.source)
 	s.node.Start()
 	s.node.Await("it follows", func(st api.Status) bool { return st.Source.Connected })
-	out, err := s.node.Run("server", "prepare", "db1="+s.source.Addr(), "r1="+s.replica.Addr(), "--yes", "--user=dba",
-		"--password-file", s.password, "--backup-password-file", filepath.Join(dir, "backup.pw"))
-	if err != nil {
-		t.Fatalf("server prepare: %v\n%s", err, out)
+	s.ask(t, "config", "set", "compare-suspects=timer") // most cases run the command, and need a suspicion to stay
+	if out := s.prepare(t); strings.Contains(out, storesPassword) {
+		t.Fatalf("the cluster has got the password:\n%s", out)
 	}
 	wait.For(t, "semi-sync, and a replica of the node", func() error {
 		on, err := s.source.Query(t.Context(), "SHOW GLOBAL STATUS WHERE Variable_name IN "+
@@ -113,6 +113,19 @@ func newSite(t *testing.T, flavour mysqltest.Flavour) *site {
 			"semi-sync: %v, %v; replica: %v", on, err, channel)
 	})
 	return s
+}
+
+// storesPassword is a step of `kingbus server prepare`.
+const storesPassword = "store the password of kingbus_backup"
+
+func (s *site) prepare(t *testing.T) string {
+	t.Helper()
+	out, err := s.node.Run("server", "prepare", "db1="+s.source.Addr(), "r1="+s.replica.Addr(), "--yes", "--user=dba",
+		"--password-file", s.password, "--backup-password-file", filepath.Join(s.dir, "backup.pw"))
+	if err != nil {
+		t.Fatalf("server prepare: %v\n%s", err, out)
+	}
+	return out
 }
 
 func must(t *testing.T, err error) {

@@ -135,6 +135,7 @@ func serverChanges() []Change {
 		{Command: "config set source-tls=preferred"},
 		{Command: "config set archive-unencrypted=true"},
 		{Command: "config set primary-accept-window=true", Needs: 13},
+		{Command: "config set compare-suspects=timer", Needs: 13},
 		{Command: "config set inject-empty=true"},
 		{Command: "config set source-syncs=innodb"},
 		{Command: "config set hidden-statement-tables=ops.beat"},

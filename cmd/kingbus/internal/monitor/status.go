@@ -89,6 +89,9 @@ func writeStatus(out io.Writer, st api.Status) error {
 		row(name, "%s", cli.Printable(f.Text))
 		row("  what to do", "%s", cli.Printable(strings.TrimPrefix(f.Command+"; "+f.Next, "; ")))
 	}
+	for _, p := range st.Comparing {
+		row("comparison", "%s", cli.Printable(p.String()))
+	}
 	printUpgrade(row, st)
 	printUpgradeDetails(row, st)
 	row("", "")

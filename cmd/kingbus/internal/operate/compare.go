@@ -412,19 +412,11 @@ func (r *comparing) record(
 	if res.Stopped != "" && res.Verdict != compare.Different {
 		return out
 	}
-	names := func(v compare.Verdict) (names []string) {
-		for _, t := range res.With(v) {
-			names = append(names, t.Schema+"."+t.Table)
-		}
-		return names
-	}
 	if unrecorded == nil {
 		var done api.RecordedComparison
 		// After a restore, a server shows another UUID than the one by which the cluster knows it.
-		done, unrecorded = api.OpRecordComparison.Call(ctx, r.c.Client, api.NewComparison(before, api.ComparedTables{
-			Source: source.UUID, Replica: replica.UUID, Began: res.Began, Full: res.Full,
-			Equal: names(compare.Equal), Different: names(compare.Different), Unverified: names(compare.Unverified),
-		}))
+		result := roster.NewResult(before, roster.TablesOf(res, source.UUID, replica.UUID))
+		done, unrecorded = api.OpRecordComparison.Call(ctx, r.c.Client, result)
 		out.Notes = done.Notes
 	}
 	out.Recorded = unrecorded == nil

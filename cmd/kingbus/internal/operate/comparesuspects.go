@@ -12,14 +12,10 @@ import (
 
 // suspectTables returns the tables whose doubts a comparison of two servers can end.
 func suspectTables(source, replica roster.Compared) (scope distrust.Scope) {
-	for _, pair := range [][2]roster.Compared{{source, replica}, {replica, source}} {
-		for _, x := range pair[0].Suspects {
-			// If a full comparison has not ended a doubt about all tables, it is not repeated each night.
-			x.More = x.More && (replica.Last == nil || replica.Last.LastFull.Before(x.Found))
-			if !slices.ContainsFunc(pair[1].Suspects, x.Shares) {
-				scope = scope.Join(x.Scope)
-			}
-		}
+	for _, x := range roster.Unshared(source, replica) {
+		// If a full comparison has not ended a doubt about all tables, it is not repeated each night.
+		x.More = x.More && (replica.Last == nil || replica.Last.LastFull.Before(x.Found))
+		scope = scope.Join(x.Scope)
 	}
 	return scope
 }
@@ -54,7 +50,7 @@ func (r *comparing) selectWithin(scope distrust.Scope) {
 				return nil, err
 			}
 		}
-		all = slices.DeleteFunc(all, func(n lexer.TableName) bool { return !scope.Has(n.Schema + "." + n.Table) })
+		all = slices.DeleteFunc(all, func(n lexer.TableName) bool { return !scope.Has(roster.NameOf(n)) })
 		if len(all) == 0 {
 			return nil, notDue("the suspect tables are excluded, or no longer exist")
 		}

@@ -104,7 +104,8 @@ func serverPrepareCommand(p cli.Process) *cobra.Command {
 		"how long to wait for each statement, except for the copy of a server; 0 is no limit")
 	r.opts.Priorities = prioritiesFlag(cmd)
 	backupFile := flags.String("backup-password-file", "",
-		"also create "+cli.BackupUser+" for backups, with the password in `FILE`, generated if missing")
+		"also create "+cli.BackupUser+" for backups and comparisons, with the password in `FILE`, generated if "+
+			"missing. The cluster stores it, unless compare-suspects=timer")
 	r.out = cli.JSONFlag(cmd, p)
 	ask := cli.AskFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -341,6 +342,10 @@ func (r *preparation) ConfirmGTIDs(ctx context.Context) error {
 // newCluster is a cluster that has nothing yet, for a plan that is not applied.
 type newCluster struct{ prepare.Cluster }
 
-func (newCluster) View(context.Context) (prepare.View, error)         { return prepare.View{}, nil }
-func (newCluster) Clients(context.Context) ([]prepare.Client, error)  { return nil, nil }
+func (newCluster) View(context.Context) (prepare.View, error)        { return prepare.View{}, nil }
+func (newCluster) Clients(context.Context) ([]prepare.Client, error) { return nil, nil }
+func (newCluster) KeepBackupPassword(context.Context, password.Keep) (password.Kept, error) {
+	return password.Kept{}, nil
+}
+
 func (newCluster) Managed(context.Context) ([]mysqlctl.Server, error) { return nil, nil }

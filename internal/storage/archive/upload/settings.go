@@ -92,12 +92,13 @@ func (t *term) checkSettings(ctx context.Context) error {
 	return nil
 }
 
-// archived returns the settings without the events, and without the rows that rewinds have removed.
+// archived returns the settings without the events, the rows that rewinds have removed, and the password for backups.
 func archived(s meta.Settings) map[string]json.RawMessage {
 	values := journal.Without(s.Values)
 	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
 		return strings.HasPrefix(key, formats.RewindFilePrefix) || key == formats.NotifiedKey ||
 			key == formats.SeenBackupsKey || key == formats.HeardKey ||
+			key == formats.CompareLoginKey || key == formats.SettlingKey ||
 			key == formats.LateKey || key == formats.LateReadKey // the state has these two
 	})
 	return values

@@ -1,0 +1,64 @@
+package password
+
+import (
+	"encoding/json"
+
+	"kingbus/internal/base/formats"
+	"kingbus/internal/raftlog/meta"
+)
+
+// Backup is the value of formats.CompareLoginKey: the account for backups, with which the leader compares suspect
+// tables. It can read all rows, so no response and no archive gets this setting.
+type Backup struct {
+	User     string `json:"user"`
+	Password string `json:"password"`
+}
+
+// BackupOf returns the stored account. A value that cannot be read counts as missing.
+func BackupOf(now meta.Settings) (b Backup, stored bool) {
+	if meta.Decode(now.Values[formats.CompareLoginKey], &b) != nil {
+		return Backup{}, false
+	}
+	return b, true
+}
+
+// Keep is a request to store the account for backups.
+type Keep struct {
+	Backup
+	// DryRun only asks what the request would do.
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// Check returns an error if a field has an invalid value.
+func (q Keep) Check() error {
+	return RotationStage{Stage: Use, User: q.User, Password: q.Password}.Check()
+}
+
+// Kept is the response to a Keep.
+type Kept struct {
+	// Changes means that the request stores the password, or would store it.
+	Changes bool `json:"changes,omitempty"`
+	// TooEarly means that the cluster cannot store it before the end of its upgrade.
+	TooEarly bool `json:"too_early,omitempty"`
+}
+
+// FollowRotation returns the change that gives the stored account the password of a rotation, if it is about that one.
+func FollowRotation(now meta.Settings, q RotationStage) map[string]json.RawMessage {
+	if b, stored := BackupOf(now); !stored || b.User != q.User {
+		return nil
+	}
+	return map[string]json.RawMessage{formats.CompareLoginKey: meta.Encode(Backup{q.User, q.Password})}
+}
+
+// Forget returns the change that removes the stored account, and the password that a rotation has given to a user.
+// An unfinished rotation still needs its passwords.
+func Forget(now meta.Settings, user string) map[string]json.RawMessage {
+	values := map[string]json.RawMessage{}
+	if now.Values[formats.CompareLoginKey] != nil {
+		values[formats.CompareLoginKey] = nil
+	}
+	if r, err := Of(now, user); err == nil && r.Current != "" && r.Next == "" {
+		values[KeyPrefix+user] = nil
+	}
+	return values
+}
