@@ -35,6 +35,7 @@ type dialogue struct {
 	running  bool          // the response has begun, but its statement still runs
 	silent   time.Duration // when the last piece passed that left nothing to wait for
 	received int           // the bytes of the present response
+	complete bool          // no further piece of it can follow: see connection.sealIfSilent
 
 	assumedAt time.Duration // when the stage assumed was last entered
 	guesses   int           // how often that has happened since the last COMMIT
@@ -141,6 +142,7 @@ func (d *dialogue) request(k kind) {
 	if d.reporting { // it was a whole response, and this connection is likely to get more of that length
 		d.reporting, d.progress = false, false
 	}
+	d.complete = k == none && !d.waiting() // a driver closes its statement after it has read all results
 	d.asked, d.received = cmp.Or(k, d.asked), 0
 }
 
@@ -167,6 +169,7 @@ func (d *dialogue) response(piece []byte, now time.Duration) {
 		d.semicolons = false
 	}
 	d.manual = d.manual && !r.autocommit
+	d.complete = r.ok && !r.unfinished && (!d.opaque() || d.asked == bare || d.asked == ends)
 	d.pinged = d.asked == bare
 	d.checked = d.checked || d.pinged
 	d.asked, d.running, d.reporting, d.silent = none, r.unfinished, r.mayBeReport, now

@@ -376,3 +376,35 @@ func TestEncryptedFarewell(t *testing.T) {
 		}
 	}
 }
+
+// TestComplete: only these exchanges show that nothing more is on its way to the client.
+func TestComplete(t *testing.T) {
+	closeStatement, ping, rows := packet(0x19, 5), packet(0x0e, 1), packet(1, 100)
+	call, more := query("CALL pay(1000000, 2000000)"), okWith(wire.StatusMoreResults)
+	for name, c := range map[string]struct {
+		turns       [][2][]byte
+		clear, over bool // without and with TLS
+	}{
+		"a result":                    {[][2][]byte{{call, rows}}, false, false},
+		"a result, and its close":     {[][2][]byte{{call, rows}, {closeStatement, nil}}, true, true},
+		"a close before the result":   {[][2][]byte{{call, nil}, {closeStatement, rows}}, false, false},
+		"a close, and the next query": {[][2][]byte{{closeStatement, nil}, {call, nil}}, false, false},
+		"an OK":                       {[][2][]byte{{call, okWith(0)}}, true, false},
+		"the first of several":        {[][2][]byte{{call, more}}, false, false},
+		"a COMMIT":                    {[][2][]byte{{query("COMMIT"), okWith(0)}}, true, true},
+		"a CALL of that length":       {[][2][]byte{{query("CALL p"), rows}}, false, false},
+		"a ping":                      {[][2][]byte{{ping, okWith(0)}}, true, true},
+	} {
+		for k, want := range map[*talk]bool{{}: c.clear, overTLS(emptyCertificate): c.over} {
+			for _, turn := range c.turns {
+				k.exchange(k.wrap(turn[0]), nil)
+				if turn[1] != nil {
+					k.response(k.wrap(turn[1]), k.now)
+				}
+			}
+			if k.complete != want {
+				t.Errorf("%s, TLS %t: complete is %t", name, k.opaque(), k.complete)
+			}
+		}
+	}
+}

@@ -32,7 +32,7 @@ func TestDrain(t *testing.T) {
 		defer close(done)
 		f.Drain(t.Context(), time.Hour)
 	}()
-	closed(t, idleServer, idle)
+	closed(t, idle, idleServer) // this client has all its responses, so it need not wait for the source's close
 	if c, err := net.Dial("tcp", address); err == nil {
 		_ = c.Close()
 		t.Error("the port still listens")

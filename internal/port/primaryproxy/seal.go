@@ -74,12 +74,17 @@ func (c *connection) waiting() bool {
 	return c.dialogue.waiting() && !c.sealed.Load()
 }
 
-// sealIfSilent seals a connection that has been silent for long enough.
+// sealIfSilent seals a connection that has been silent for long enough. The source needs some milliseconds to close it,
+// in which a pool would still take it for a request. So a client that has its whole response is told at once.
 func (c *connection) sealIfSilent() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.sending.Load() {
-		c.sealIf(c.dialogue.dueInSilence)
+	if c.sending.Load() || c.sealed.Load() {
+		return
+	}
+	c.sealIf(c.dialogue.dueInSilence)
+	if c.sealed.Load() && c.dialogue.complete {
+		_ = c.client.CloseWrite() // as in seal
 	}
 }
 
