@@ -131,6 +131,9 @@ type replica struct {
 	// pause has followed the last failure, and login was the account then.
 	pause time.Duration
 	login password.Backup
+	// interrupted are the tasks of its last comparison, if that has made way for urgent work. The cluster stores only a
+	// limited number of their finished tables.
+	interrupted tasks
 	// blocked means that no other comparison needs to make way for it.
 	blocked bool
 	// awaited are the transactions that it must apply first, and since is when the leader began to wait for them.
@@ -233,6 +236,8 @@ func (l *leader) obstacle(
 	switch {
 	case switching(now):
 		return nil, "paused during the switch of the source"
+	case !l.Fleet.Host.Link().Followed:
+		return nil, "waiting for the source"
 	case !now.Of(s.Name).Copying.Began.IsZero():
 		return nil, "waiting for the end of its rebuild"
 	case now.Partial(s.UUID).Exists():
@@ -270,6 +275,12 @@ func (l *leader) obstacle(
 func (l *leader) conclude(ctx context.Context, j *job, err error) {
 	r := l.replicas[j.replica.Name]
 	r.served = time.Now()
+	if !slices.ContainsFunc(j.tasks, (*task).urgent) {
+		r.interrupted = nil
+	}
+	if j.cut && err == nil {
+		r.interrupted = j.tasks
+	}
 	if err == nil || ctx.Err() != nil || errors.Is(j.holds(l.Fleet.Now()), errOutdated) || errors.Is(err, errOutdated) {
 		r.pause = 0
 		l.show(Progress{Server: j.replica.Name})

@@ -50,6 +50,8 @@ type job struct {
 	stored map[string]compare.Verdict
 	// asked is when Hold has last looked for a migration. held is since when it has seen one, or zero.
 	asked, held time.Time
+	// cut means that Enough has ended the comparison.
+	cut bool
 }
 
 // run returns nil if the comparison has reached its end, whatever its verdicts are.
@@ -62,6 +64,7 @@ func (j *job) run(ctx context.Context) error {
 	}
 	j.roster, j.began, j.stored = j.Fleet.Now(), time.Now(), map[string]compare.Verdict{}
 	j.tasks = tasksOf(j.roster, j.source, j.replica, j.began).first()
+	j.tasks.resume(j.replicas[j.replica.Name].interrupted)
 	j.rules = rulesOf(j.roster, j.source, j.replica, j.channel)
 	if err := j.check(ctx); err != nil {
 		return err
@@ -202,10 +205,11 @@ func (j *job) Enough() bool {
 		return false
 	}
 	now := j.Fleet.Now()
-	return slices.ContainsFunc(now.Managed(), func(s mysqlctl.Server) bool {
+	j.cut = j.cut || slices.ContainsFunc(now.Managed(), func(s mysqlctl.Server) bool {
 		r := j.replicas[s.Name]
 		return (r == nil || !r.blocked) && slices.ContainsFunc(tasksOf(now, j.source, s, time.Now()), (*task).urgent)
 	})
+	return j.cut
 }
 
 // Report implements compare.Guide.

@@ -34,7 +34,8 @@ const (
 // task is the work on one open record.
 type task struct {
 	distrust.Record
-	// before is the stored attempt.
+	// other is the UUID of the server with which it is compared, and before the stored attempt.
+	other  string
 	before roster.Attempt
 	// unknown are those of its names that neither server has. Such a name can be a view, or the former name of a table.
 	// So all tables are compared for it.
@@ -69,7 +70,7 @@ func tasksOf(now *roster.Roster, source, replica mysqlctl.Server, at time.Time) 
 		// A replica that may lack rows on purpose proves nothing about the source.
 		useless := other == replica.UUID && (now.Filtered(replica.UUID).Exists() || now.Partial(replica.UUID).Exists())
 		if a := now.Attempt(x, other); !useless && !a.Ended() && !at.Before(a.Next) {
-			all = append(all, &task{Record: x, before: a})
+			all = append(all, &task{Record: x, other: other, before: a})
 		}
 	}
 	return all
@@ -84,6 +85,17 @@ func (all tasks) first() tasks {
 		return all
 	}
 	return slices.DeleteFunc(all, func(t *task) bool { return !t.urgent() })
+}
+
+// resume takes over the finished tables of an earlier comparison.
+func (all tasks) resume(earlier tasks) {
+	for _, t := range all {
+		for _, old := range earlier {
+			if old.ID == t.ID && old.other == t.other {
+				t.finished = old.finished
+			}
+		}
+	}
 }
 
 // choose is compare.Config.Select.
