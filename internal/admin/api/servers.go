@@ -192,7 +192,7 @@ type RestoreServer struct {
 	// SkipGTIDs is the same as in the request for the plan. Each request needs it.
 	SkipGTIDs string `json:"skip_gtids,omitempty"`
 	// Doubts are those of the plan that concern rows. The last request stores them in the server.
-	Doubts []doubtmark.Doubt `json:"doubts,omitempty"`
+	Doubts []doubtmark.Entry `json:"doubts,omitempty"`
 	// JudgeAfter is that of the plan. With it, the last response has the doubts that only the restored server shows.
 	JudgeAfter *gtid.Set `json:"judge_after,omitempty"`
 }

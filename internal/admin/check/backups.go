@@ -59,7 +59,7 @@ func (f *findings) backups(s *backups.Summary, source string) {
 			ID: "backup_doubted", Brief: "each backup has a doubt",
 			Text: "each backup that reaches the present has a doubt. The newest: " + s.Doubt,
 			Next: "run `kingbus backup create --from " + input.Shell(cmp.Or(source, "SOURCE")) + "` on the backup " +
-				"machine. If the doubt is about the source, first end its finding",
+				"machine. First end rows_differ, and any finding about the rows of the source",
 		}))
 	}
 	explained := len(s.Drifted) > 0 && (s.Test == nil || s.Test.Passed() || s.Test.Differs())

@@ -193,6 +193,7 @@ func incidentSettings() []Record {
 		{Setting, HiddenKey, 9, nil, "the MariaDB servers whose GTID state hides errant transactions"},
 		{Setting, DifferencesKey, 11, nil, "the pairs of servers whose rows have differed in a comparison"},
 		{Setting, DistrustKey, 12, nil, "all reasons why servers may have wrong rows, with their intervals"},
+		{Setting, EndedRecordPrefix, EndedRecords, nil, "an ended record of `distrust`, by a hash of its content"},
 		{Setting, "ddl-read", 12, nil, "how far the leader has looked for DDL that makes tables suspect"},
 		{Setting, LateKey, 12, nil, "the transactions of a MariaDB that have arrived long after their time"},
 		{Setting, LateReadKey, 12, nil, "how far the leaders have looked for such transactions"},
@@ -213,6 +214,13 @@ func incidentSettings() []Record {
 
 // DistrustKey is the setting with the table of package distrust. The archive has a copy, for backups and restores.
 const DistrustKey = "distrust"
+
+// EndedRecordPrefix is the prefix of the keys that hold the ended records of that table, from the data format
+// EndedRecords on.
+const (
+	EndedRecordPrefix = "distrust-ended/"
+	EndedRecords      = 13
+)
 
 // The prefixes of the keys about a managed server that the table of DistrustKey follows. The server's name comes next.
 const (

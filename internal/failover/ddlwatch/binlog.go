@@ -109,7 +109,7 @@ func (w Watcher) watchBinlog(ctx context.Context) {
 func (r *reading) catchUp(ctx context.Context) error {
 	if len(r.Fleet.Now().Managed()) < 2 { // a later replica brings the doubts of its restore
 		r.at, r.follower = binlog.Position{}, scan.Follower{}
-		if err := r.keep(ctx, nil); err != nil || !r.awaitReplicas(ctx) {
+		if err := r.keep(ctx); err != nil || !r.awaitReplicas(ctx) {
 			return err
 		}
 	}
@@ -128,7 +128,7 @@ func (r *reading) catchUp(ctx context.Context) error {
 		}
 	}
 	if err == nil && (r.at.File != r.stored.File || time.Since(r.kept) > keepEvery) {
-		err = r.keep(ctx, nil)
+		err = r.keep(ctx)
 	}
 	return err
 }
@@ -243,22 +243,23 @@ func (r *reading) note(ctx context.Context, tx *scan.Transaction, ddl scan.Effec
 			source = s
 		}
 	}
-	found := causeOf(tx, source.Name, suspects)
-	if !found.isNews(now, time.Now()) && !concerns(ddl, now.Wrong) {
+	found, moves := causeOf(tx, source.Name, suspects), movesOf(ddl, source.UUID)
+	if !found.isNews(now, time.Now()) && !now.Wrong.Touches(moves) {
 		return nil
 	}
 	r.at = tx.End
-	return r.keep(ctx, func(now *roster.Roster, t distrust.Table, at time.Time) distrust.Table {
-		return found.add(now, move(ddl, t, at), at)
-	})
+	return r.keepAfter(ctx, moves, found.add)
 }
 
-// keep stores the position, together with a change of the table. change may be nil.
-func (r *reading) keep(ctx context.Context, change roster.TableChange) error {
+// keep stores the position.
+func (r *reading) keep(ctx context.Context) error { return r.keepAfter(ctx, distrust.DDL{}, nil) }
+
+// keepAfter stores the position, together with what its last transaction means for the table. change may be nil.
+func (r *reading) keepAfter(ctx context.Context, moves distrust.DDL, change roster.TableChange) error {
 	if r.at == r.stored {
 		return nil
 	}
-	err := r.Fleet.Store.NoteDDL(ctx, r.at, change)
+	err := r.Fleet.Store.NoteDDL(ctx, r.at, moves, change)
 	if err == nil {
 		r.stored, r.kept = r.at, time.Now()
 	}

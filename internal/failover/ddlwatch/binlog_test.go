@@ -314,7 +314,8 @@ func TestPurgedPosition(t *testing.T) {
 	historytest.InBubble(t, func(t *testing.T) {
 		s := newSite(t)
 		s.write("ALTER TABLE t ADD id SERIAL")
-		if err := s.Fleet.Store.NoteDDL(t.Context(), binlog.Position{File: "binlog.000000", Pos: 4}, nil); err != nil {
+		purged := binlog.Position{File: "binlog.000000", Pos: 4}
+		if err := s.Fleet.Store.NoteDDL(t.Context(), purged, distrust.DDL{}, nil); err != nil {
 			t.Fatal(err)
 		}
 		if got := s.lead(); got != "d.t" {

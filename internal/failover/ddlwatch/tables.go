@@ -53,7 +53,10 @@ func (c cause) replicas(now *roster.Roster) []mysqlctl.Server {
 
 // repeats returns a test for the records of a server that already have the tables of a recurring cause.
 func (c cause) repeats(uuid string) func(distrust.Record) bool {
-	return func(x distrust.Record) bool { return c.recurs && follows(x) && x.IsOf(uuid) && x.Covers(c.scope) }
+	return func(x distrust.Record) bool {
+		ofStatement := x.Reason == distrust.OwnValues || x.Reason == distrust.Repeated
+		return c.recurs && x.Open() && ofStatement && x.IsOf(uuid) && x.Covers(c.scope)
+	}
 }
 
 // isNews reports whether add has to be stored. It need not while the record of each replica expects the repetition.
@@ -90,20 +93,17 @@ func scopeOf(tables []lexer.TableName, more bool) distrust.Scope {
 	return s
 }
 
-// follows reports whether the tables of a record follow DDL.
-func follows(r distrust.Record) bool {
-	return r.Open() && (r.Reason == distrust.OwnValues || r.Reason == distrust.Repeated)
-}
-
-// concerns reports whether move changes a table.
-func concerns(ddl scan.Effect, t distrust.Table) bool {
-	return slices.ContainsFunc(t.Records, func(r distrust.Record) bool {
-		if !follows(r) {
-			return false
-		}
-		added, ended := changes(ddl, r.Scope)
-		return len(added.Tables)+len(ended.Tables) > 0
-	})
+// movesOf returns a statement that the server with a UUID has committed, for the records that follow their rows.
+func movesOf(ddl scan.Effect, source string) distrust.DDL {
+	d := distrust.DDL{Source: source}
+	if !ddl.Drops && len(ddl.Moves) == 0 {
+		return d
+	}
+	d.Changes = func(of distrust.Scope) (added, ended distrust.Scope) { return changes(ddl, of) }
+	for _, m := range ddl.Moves {
+		d.Refilled.Tables = append(d.Refilled.Tables, nameOf(m.To))
+	}
+	return d
 }
 
 // changes returns the tables that get the rows of a scope, and those that lose them.
@@ -118,19 +118,4 @@ func changes(ddl scan.Effect, of distrust.Scope) (added, ended distrust.Scope) {
 	}
 	before, after := scopeOf(named, false), scopeOf(ddl.After(named), false)
 	return after.Without(before), before.Without(after)
-}
-
-// move returns the table in which the suspect tables have their new names, and those without their rows have ended.
-func move(ddl scan.Effect, t distrust.Table, now time.Time) distrust.Table {
-	for _, r := range t.Records {
-		if !follows(r) {
-			continue
-		}
-		added, ended := changes(ddl, r.Scope)
-		t.Records = slices.Clone(t.Records)
-		i := slices.IndexFunc(t.Records, func(x distrust.Record) bool { return x.Open() && x.ID == r.ID })
-		t.Records[i].Scope = r.Join(added)
-		t = t.EndTables(r.ID, ended, now)
-	}
-	return t
 }

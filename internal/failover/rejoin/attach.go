@@ -158,6 +158,12 @@ func (j *Rejoiner) AttachServer(
 		if !surplus.IsEmpty() && !keepsErrant(ctx, j.fleet.Errants().At(c, server), st, stored) {
 			return errSurplus(server.Name, c.MariaDB(), surplus, now().Histories)
 		}
+		if err := j.fleet.Rebuilds().EndDifferences(ctx, c, server); err != nil {
+			return err
+		}
+		if err := j.fleet.Rebuilds().NoteData(ctx, c, server); err != nil { // a copy ends the doubt of a crash
+			return err
+		}
 		if !asked {
 			if err := j.crashedTables(ctx, c, server.Name); err != nil {
 				return err
@@ -169,13 +175,7 @@ func (j *Rejoiner) AttachServer(
 		if err := j.fleet.Rebuilds().Unmark(ctx, c, server); err != nil {
 			return err
 		}
-		if err := j.fleet.Rebuilds().EndDifferences(ctx, c, server); err != nil {
-			return err
-		}
 		if err := j.fleet.Rebuilds().UnmarkFiltered(ctx, c, server); err != nil {
-			return err
-		}
-		if err := j.fleet.Rebuilds().NoteData(ctx, c, server); err != nil {
 			return err
 		}
 		if refusal := roster.RewoundIn(now(), st.Executed); refusal != nil {

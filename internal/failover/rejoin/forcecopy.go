@@ -87,7 +87,7 @@ func (j *Rejoiner) DryRebuild(ctx context.Context, name string, force bool) (Reb
 	}
 	now := j.fleet.Stream.Status()
 	p.Baseline = &Baseline{Donor: p.copied}
-	if p.unverified == nil {
+	if p.unverified == "" {
 		p.Baseline.Doubt = j.fleet.Now().Of(name).Unverified
 	}
 	p.Errant = p.state.Errant(now.WithImported())

@@ -81,7 +81,6 @@ func (j *Rejoiner) rebuild(ctx context.Context, name string, terms copyTerms) (R
 	if err := j.fleet.Store.TakeOver(ctx, p.to); err != nil {
 		return Rebuild{}, err
 	}
-	p.forced = terms.force
 	return j.startCopy(ctx, p, j.mayCopy(name))
 }
 
@@ -93,24 +92,19 @@ func (j *Rejoiner) mayCopy(name string) func(context.Context) error {
 	}
 }
 
-// startCopy starts the copy of a plan, or finds that it is running.
+// startCopy starts the copy of a plan, or finds that it is running. The server can rejoin with its old data if the
+// copy fails, so its doubts stay until fleet.Rebuilds.NoteData has seen the copy.
 func (j *Rejoiner) startCopy(ctx context.Context, p copyPlan, allowed func(context.Context) error) (Rebuild, error) {
-	name := p.to.Name
-	if p.unverified != nil || !p.copying && !p.forced { // a copy that runs may have another donor
-		if err := j.fleet.Store.Put(ctx, roster.UnverifiedPrefix+name, p.unverified); err != nil {
-			return Rebuild{}, err
-		}
-	}
-	if !p.forced {
-		if err := j.fleet.Store.Put(ctx, roster.CrashedPrefix+name, nil); err != nil {
-			return Rebuild{}, err
-		}
-	}
 	if err := j.rememberDelay(ctx, p); err != nil {
 		return Rebuild{}, err
 	}
 	if err := j.fleet.Rebuilds().NoteCopy(ctx, p.to, p.donor, p.copied); err != nil {
 		return Rebuild{}, err
+	}
+	if p.unverified != "" {
+		if err := j.fleet.Store.NoteUnverified(ctx, p.to, p.unverified); err != nil {
+			return Rebuild{}, err
+		}
 	}
 	r, s, donor := p.Rebuild, p.to, p.donor
 	limit, cancel := context.WithCancel(ctx)
@@ -152,14 +146,12 @@ type copyPlan struct {
 	Rebuild
 	to, donor mysqlctl.Server
 	copying   bool
-	// forced means that the server can rejoin with its old data if the copy fails. So its doubts stay.
-	forced bool
 	// state is that of the server which gets the copy.
 	state         instance.State
 	donorFindings health.Findings
 	copied        gtid.Set // the transactions of the donor
-	// unverified is the value for roster.UnverifiedPrefix, or nil.
-	unverified json.RawMessage
+	// unverified is why the copy may be incomplete, or "".
+	unverified string
 }
 
 // copyTerms are the terms of a rebuild.
@@ -235,7 +227,7 @@ func (j *Rejoiner) planCopy(ctx context.Context, name string, terms copyTerms) (
 	p.state, p.donorFindings = to.Read(), donor.Findings
 	p.warn(donor, j.fleet.Alone(&to).Open())
 	if j.fleet.Rebuilds().Inherits(donor) {
-		p.unverified = nil
+		p.unverified = ""
 	}
 	return p, err
 }
@@ -256,7 +248,7 @@ func (p *copyPlan) warn(donor fleet.Listed, own health.Findings) {
 	for _, f := range donor.Findings.With(health.Doubt) {
 		add(f, donor.Name+": "+f.Line())
 		doubts = append(doubts, f.Text)
-		p.unverified = meta.Encode(roster.Clip("its donor was " + donor.Name + ", and " + strings.Join(doubts, "; ")))
+		p.unverified = roster.Clip("its donor was " + donor.Name + ", and " + strings.Join(doubts, "; "))
 	}
 	for _, f := range own {
 		if f.ID == health.BinlogFilter {

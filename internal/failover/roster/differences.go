@@ -1,7 +1,6 @@
 package roster
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -115,14 +114,7 @@ func (r *Roster) carryDifferences(values Change, from, to string) Change {
 	if from == to {
 		return values
 	}
-	r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table {
-		for _, x := range t.Open(from) {
-			if x.UUID, x.Origin = to, cmp.Or(x.Origin, x.ID); !x.Reason.HasKey() {
-				t = t.Add(x, now)
-			}
-		}
-		return t.Alias(to, to)
-	})
+	r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table { return t.Carry(from, to, now) })
 	if !r.HasDiffered(from) {
 		return values
 	}

@@ -2,6 +2,7 @@ package roster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"kingbus/internal/failover/mysqlctl"
@@ -39,6 +40,32 @@ func (s *Store) NoteCopying(ctx context.Context, to mysqlctl.Server, c Copying) 
 	})
 }
 
+// NoteUnverified stores why the copy that a server is getting may be incomplete. Call it after NoteCopying. The doubt
+// begins anew, so that the arrival of this copy does not end it.
+func (s *Store) NoteUnverified(ctx context.Context, to mysqlctl.Server, why string) error {
+	return s.Update(meta.Automatic(ctx), func(r *Roster) (Change, error) {
+		values := Change{UnverifiedPrefix + to.Name: meta.Encode(why)}
+		if !r.foundSince(to, distrust.Unverified, r.Of(to.Name).Copying.Began) {
+			return r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table {
+				return t.End(func(x distrust.Record) bool {
+					return x.Reason == distrust.Unverified && x.IsOf(to.UUID)
+				}, now)
+			}), nil // the key then begins another record
+		}
+		if r.Of(to.Name).Unverified == why {
+			return nil, nil
+		}
+		return values, nil
+	})
+}
+
+// foundSince reports whether a server has an open record of a reason that was found at a time, or later.
+func (r *Roster) foundSince(s mysqlctl.Server, reason distrust.Reason, since time.Time) bool {
+	return slices.ContainsFunc(r.Wrong.Open(s.UUID), func(x distrust.Record) bool {
+		return x.Reason == reason && !x.Found.Before(since)
+	})
+}
+
 // EndCopying removes the record of a copy. If that has arrived, it ends the doubts about the data before it.
 func (s *Store) EndCopying(ctx context.Context, to mysqlctl.Server, c Copying, arrived bool) error {
 	return s.Update(meta.Automatic(ctx), func(r *Roster) (Change, error) {
@@ -49,13 +76,17 @@ func (s *Store) EndCopying(ctx context.Context, to mysqlctl.Server, c Copying, a
 		case !arrived:
 			return values, nil
 		}
+		if !r.foundSince(to, distrust.Unverified, c.Began) {
+			values[UnverifiedPrefix+to.Name] = nil
+		}
+		values[CrashedPrefix+to.Name] = nil // it has not been the source since
 		for _, x := range r.Wrong.Open(to.UUID) {
 			if x.Reason == distrust.Tested && x.Found.Before(c.Began) {
 				r.endTested(values, x, backups.DriftRebuilt)
 			}
 		}
 		return r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table {
-			return t.Rebuilt(to.UUID, c.Copying, now)
+			return t.Rebuilt(to.UUID, c.Copying, now).SuspectOthers(to.UUID, c.Copying, distrust.Servers(r.Values), now)
 		}), nil
 	})
 }

@@ -24,6 +24,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[[]Hidden](t, formats.Setting, formats.HiddenKey)
 	formattest.Check[[]Difference](t, formats.Setting, formats.DifferencesKey)
 	formattest.Check[distrust.Table](t, formats.Setting, formats.DistrustKey)
+	formattest.Check[distrust.Record](t, formats.Setting, formats.EndedRecordPrefix)
 	formattest.Check[ddlRead](t, formats.Setting, ddlReadKey)
 	formattest.Check[Copying](t, formats.Setting, copyingPrefix)
 	formattest.Check[Comparison](t, formats.Setting, comparedPrefix)

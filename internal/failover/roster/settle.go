@@ -2,7 +2,6 @@ package roster
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"kingbus/internal/health/distrust"
@@ -71,6 +70,7 @@ func (r *Roster) settleRecords(values Change, c Result) Change {
 		}
 	}
 	return r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table {
+		t = t.Reloaded(c.Replica, c.Source, c.Began, now)
 		for _, x := range r.Wrong.Records {
 			if right, found := ended[x.ID]; found && x.IsOf(c.Replica) {
 				t = t.Equalled(x, right, c.Source, now)
@@ -94,7 +94,6 @@ func (r *Roster) settleRecords(values Change, c Result) Change {
 // unproven returns the records of other servers that a comparison of a server could prove it right about.
 func (r *Roster) unproven(uuid string) []distrust.Record {
 	return slices.DeleteFunc(slices.Clone(r.Wrong.Records), func(x distrust.Record) bool {
-		_, proven := x.Sound[strings.ToLower(uuid)]
-		return proven || x.IsOf(uuid) || !x.Reason.Spreads() || len(x.Tables) == 0
+		return x.Proves(uuid) || x.IsOf(uuid) || !x.Reason.Spreads() || len(x.Tables) == 0
 	})
 }

@@ -7,14 +7,18 @@ import (
 	"errors"
 	"strings"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/storage/stream"
 )
 
 // Store reads and changes the Roster of a cluster. It is safe for concurrent use.
 type Store struct {
 	settings meta.Keeper
 	view     *meta.View[*Roster]
+	// format returns the data format of the cluster.
+	format func() uint16
 }
 
 // Change has new values by their keys. nil removes a key.
@@ -24,7 +28,13 @@ type Change = map[string]json.RawMessage
 var ErrChanged = errors.New("the settings of the cluster have changed in the meantime")
 
 // NewStore returns a Store that uses the settings of a cluster.
-func NewStore(settings meta.Keeper) *Store { return &Store{settings, meta.NewView(settings, Read)} }
+func NewStore(settings meta.Keeper) *Store {
+	format := func() uint16 { return formats.Oldest } // each cluster can store that
+	if s, ok := settings.(interface{ Status() stream.Status }); ok {
+		format = func() uint16 { return s.Status().Node.Format }
+	}
+	return &Store{settings, meta.NewView(settings, Read), format}
+}
 
 // Now returns the Roster that this node has applied last.
 func (s *Store) Now() *Roster { return s.view.Now() }
@@ -64,7 +74,7 @@ func (s *Store) Update(ctx context.Context, decide func(*Roster) (Change, error)
 		if err != nil {
 			return nil, err
 		}
-		return r.withTable(values), nil
+		return r.withTable(values, s.format), nil
 	})
 }
 
@@ -91,7 +101,7 @@ func (s *Store) Replace(ctx context.Context, seen *Roster, key string, value jso
 // While returns a Store that refuses each change with the error of holds.
 func (s *Store) While(holds func(*Roster) error) *Store {
 	check := func(now meta.Settings, _ Change) error { return holds(s.read(now)) }
-	return &Store{guarded{s.settings, check}, s.view}
+	return &Store{guarded{s.settings, check}, s.view, s.format}
 }
 
 // At returns a Store that refuses a change after a revision.

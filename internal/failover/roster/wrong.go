@@ -1,7 +1,6 @@
 package roster
 
 import (
-	"bytes"
 	"context"
 	"maps"
 	"slices"
@@ -30,7 +29,8 @@ func (r *Roster) tableAfter(values Change, now time.Time) distrust.Table {
 	return r.Wrong.Stamp(now).Follow(after, now)
 }
 
-// changeTable adds a change of the table to a change of the settings.
+// changeTable adds a change of the table to a change of the settings. formats.DistrustKey has the whole table until
+// withTable divides it.
 func (r *Roster) changeTable(values Change, change func(t distrust.Table, now time.Time) distrust.Table) Change {
 	now := time.Now()
 	t, accepted := change(r.tableAfter(values, now), now), r.Accepted
@@ -48,15 +48,15 @@ func (r *Roster) changeTable(values Change, change func(t distrust.Table, now ti
 	return values
 }
 
-// withTable returns a change together with its effect on the table.
-func (r *Roster) withTable(values Change) Change {
+// withTable returns a change together with its effect on the table, as a cluster with a data format stores it.
+func (r *Roster) withTable(values Change, format func() uint16) Change {
 	if values[acceptedKey] == nil && !slices.ContainsFunc(slices.Collect(maps.Keys(values)), distrust.Concerns) {
 		return values
 	}
 	values = r.changeTable(maps.Clone(values), func(t distrust.Table, _ time.Time) distrust.Table { return t })
-	if bytes.Equal(values[formats.DistrustKey], r.Values[formats.DistrustKey]) {
-		delete(values, formats.DistrustKey)
-	}
+	table := values[formats.DistrustKey]
+	delete(values, formats.DistrustKey)
+	maps.Copy(values, distrust.Changes(r.Values, table, format()))
 	return values
 }
 

@@ -104,8 +104,8 @@ func noteMissing(ctx context.Context, s *roster.Store, db2 mysqlctl.Server) erro
 }
 
 func noteRestored(ctx context.Context, s *roster.Store, db2 mysqlctl.Server) error {
-	doubt := doubtmark.Doubt{Kind: "memory", Tables: []lexer.TableName{{Schema: "d", Table: "t"}}}
-	mark := doubtmark.Mark{Restored: time.Now(), Doubts: []doubtmark.Doubt{doubt}}
+	doubt := doubtmark.Entry{Kind: "memory", Tables: []lexer.TableName{{Schema: "d", Table: "t"}}}
+	mark := doubtmark.Mark{Restored: time.Now(), Doubts: []doubtmark.Entry{doubt}}
 	return s.NoteRestored(ctx, db2, db2.UUID, mark)
 }
 
@@ -196,7 +196,7 @@ func (tc reasonCase) try(t *testing.T, why distrust.Reason) []bool {
 		len(heir.Open(uuidThree)) > 0,
 		len(doubts) > 0,
 		len(marked[1].Doubts()) > 0,
-		slices.ContainsFunc(doubts, func(d backups.Doubt) bool { return d.Has("d.other") }),
+		slices.ContainsFunc(doubts, func(d backups.RowsDoubt) bool { return d.Has("d.other") }),
 		len(marked[2].Doubts()) > 0,
 		ended,
 	}

@@ -71,15 +71,44 @@ func (t Table) Rebuilt(uuid string, c Copying, now time.Time) Table {
 	t = t.End(func(r Record) bool {
 		return r.IsOf(uuid) && !r.Reason.is(ownKey|verified) && r.Found.Before(c.Began) && !r.Recurs.After(c.Began)
 	}, now)
-	doubts := t.Doubting(Copy{UUID: c.Donor, Source: c.Source, From: c.Began, To: c.Began})
+	if c.Source {
+		t = t.repair(uuid, c.Donor, c.Began, now, func(Record) bool { return true })
+	}
+	for i, r := range t.Records {
+		if r.disputes(uuid) { // it no longer has the rows that have differed
+			t.Records[i].Sound = with(r.Sound, strings.ToLower(uuid), time.Time{})
+		}
+	}
+	donor := Copy{UUID: t.identity(c.Donor), Source: c.Source, From: c.Began, To: c.Began}
 	t = t.Prove(uuid, now, func(r Record) bool {
-		return c.Donor != "" && r.Found.Before(c.Began) &&
-			!slices.ContainsFunc(doubts, func(d Doubt) bool { return d.ID == r.ID })
+		prevails := r.Reason == Compared && r.IsOf(c.Donor) && c.Source && !r.Open() // this copy has ended it
+		return c.Donor != "" && r.Found.Before(c.Began) && (prevails || r.bearing(donor) == Unaffected)
 	})
 	if c.Source {
 		return t.Check(uuid, c.Began)
 	}
 	return t.Check(uuid, t.Checked[strings.ToLower(c.Donor)])
+}
+
+// SuspectOthers returns the table after Rebuilt. If that copy has ended a difference, but was not one of the disputed
+// source, a third server may still have the rows that have lost. So their tables become suspect there. servers has the
+// names of the managed servers by their UUIDs.
+func (t Table) SuspectOthers(uuid string, c Copying, servers map[string]string, now time.Time) Table {
+	for _, r := range t.Records {
+		prevailed := r.IsOf(c.Donor) && c.Source
+		if r.Reason != Compared || !r.WasDisputed() || r.Until.Before(c.Began) || !r.IsOf(uuid) && !prevailed {
+			continue
+		}
+		for _, other := range slices.Sorted(maps.Keys(servers)) {
+			if !strings.EqualFold(other, uuid) && !strings.EqualFold(other, c.Donor) {
+				t = t.Suspect(Record{
+					Reason: Copied, UUID: other, Server: servers[other], Origin: r.origin() + " " + other,
+					Scope: r.Scope, Text: "a rebuild has ended a difference between two other servers",
+				}, now)
+			}
+		}
+	}
+	return t
 }
 
 // Unrecorded returns the records that the mark of a restore adds for a server whose data are from a time. A mark stays

@@ -41,21 +41,8 @@ type element struct {
 // Concerns reports whether the change of a key can change the table.
 func Concerns(key string) bool {
 	prefix, _, _ := strings.Cut(key, "/")
-	return key == formats.DistrustKey || listKeys[key] != "" || namedKeys[prefix+"/"] != ""
-}
-
-// Read returns the table of some settings. A change of a key that the stored table lacks has no time yet, so its record
-// counts as old when it begins, and as recent when it ends.
-func Read(values Settings) Table {
-	return Decode(values[formats.DistrustKey]).Follow(values, time.Time{})
-}
-
-// Decode returns a table as it is stored. A malformed value counts as missing.
-func Decode(value json.RawMessage) (t Table) {
-	if json.Unmarshal(value, &t) != nil {
-		return Table{}
-	}
-	return t
+	return key == formats.DistrustKey || listKeys[key] != "" || namedKeys[prefix+"/"] != "" ||
+		prefix+"/" == formats.ServerPrefix
 }
 
 // Follow returns the table after a change of the reasons' own keys at a time.
@@ -92,7 +79,7 @@ func (t Table) Follow(values Settings, now time.Time) Table {
 	for _, w := range wanted {
 		t = t.adopt(w, now)
 	}
-	return t
+	return t.followDisputes(names, now)
 }
 
 // continues reports whether a record from a key is about the same fault as one of the table.
@@ -101,7 +88,7 @@ func (r Record) continues(stored Record) bool {
 }
 
 // AddTested returns the table with a record of the reason Tested. Of a known one, it takes only the end and the sound
-// servers. The record needs a Found, which identifies it.
+// servers, unless these are disputed. The record needs a Found, which identifies it.
 func (t Table) AddTested(r Record) Table {
 	r.Reason, r.UUID = Tested, t.identity(r.UUID)
 	if !r.Open() {
@@ -109,9 +96,12 @@ func (t Table) AddTested(r Record) Table {
 	}
 	t = t.adopt(r, r.Found)
 	t.Records = slices.Clone(t.Records)
-	if i := slices.IndexFunc(t.Records, r.continues); i >= 0 {
+	for i, stored := range t.Records {
+		if !r.continues(stored) || stored.WasDisputed() {
+			continue
+		}
 		for uuid, at := range r.Sound {
-			if old, known := t.Records[i].Sound[t.identity(uuid)]; !known || at.Before(old) {
+			if old, known := stored.Sound[t.identity(uuid)]; !known || at.Before(old) {
 				t.Records[i].Sound = with(t.Records[i].Sound, t.identity(uuid), at)
 			}
 		}
@@ -173,7 +163,7 @@ func listed(values Settings, names map[string]string) (all []Record) {
 			case r.Reason == Tested:
 				r.Pending = Disproved(e.Since, e.Until)
 			}
-			if e.Other != "" { // it was the source
+			if e.Other != "" { // it was the source: see followDisputes
 				r.Sound = with(nil, strings.ToLower(e.Other), e.Found)
 			}
 			all = append(all, r)

@@ -2,7 +2,7 @@
 //
 // A Record belongs to the UUID of a server's data. It names its tables, and has an interval: from the last evidence
 // that they were right until the repair. An open record is a finding of its server. Any record, open or ended, can
-// give a doubt to a backup or a snapshot: see Table.Doubting.
+// give a doubt to a backup or a snapshot: see Table.Doubting. A difference also doubts the source: see dispute.go.
 //
 // The settings of the cluster store the table, and the archive has a copy. Some reasons also have a key of their own,
 // which decides whether such a record is open: see keys.go.
@@ -48,12 +48,12 @@ const (
 	// Restored: it comes from a restore that had a doubt. Copied: the donor of its rebuild had a record.
 	Restored Reason = "restored"
 	Copied   Reason = "copied"
-	// Merged takes the place of old records if the table is full. It is about all servers.
+	// Merged is about all servers. 0.10.0 has stored it in place of old records.
 	Merged Reason = "merged"
 )
 
 // trait is a set of properties of a reason.
-type trait uint8
+type trait uint16
 
 const (
 	// ownKey: the reason has a key of its own in the settings.
@@ -70,6 +70,11 @@ const (
 	verified
 	// replicated: all replicas get the reason at once, and may then have the same wrong rows, or different ones.
 	replicated
+	// logged: the cause is in the binlog, so a difference that follows from it does not doubt the source.
+	logged
+	// rediscovered: a test or a mark shows the same fault again and again. Only its record tells that it is known,
+	// so such records are never merged.
+	rediscovered
 )
 
 // reasons has a row for each reason. The text is what a server of that reason has done or shown.
@@ -84,15 +89,15 @@ var reasons = map[Reason]struct {
 	Hidden:       {ownKey | sudden | refused, "it has had errant transactions that its GTID state lacks"},
 	Crashed:      {ownKey | sudden | suspect, "it has crashed as the source, and has tables without transactions"},
 	Unverified:   {ownKey | sudden | suspect, "its rebuild may have left out rows"},
-	Corrupt:      {verified, "a backup has found corrupt data in its copy"},
+	Corrupt:      {verified | rediscovered, "a backup has found corrupt data in its copy"},
 	Compared:     {ownKey | unlogged, "a comparison has found different rows"},
-	Tested:       {ownKey | unlogged, "a backup test has found different rows"},
+	Tested:       {ownKey | unlogged | rediscovered, "a backup test has found different rows"},
 	Missing:      {unlogged, "it has caught up, but lacks objects of the source"},
-	Unlogged:     {unlogged, "a backup test has found changes that are in no binlog"},
+	Unlogged:     {unlogged | rediscovered, "a backup test has found changes that are in no binlog"},
 	Unreplicated: {suspect | replicated, "kingbus has found changes at its source that are in no binlog"},
-	OwnValues:    {sudden | suspect | replicated, "it has applied a statement that can give it other rows"},
-	Repeated:     {verified, "it keeps applying a statement that has not given it other rows so far"},
-	Restored:     {suspect, "it comes from a restore that had a doubt"},
+	OwnValues:    {sudden | suspect | replicated | logged, "it has applied a statement that can give it other rows"},
+	Repeated:     {verified | logged, "it keeps applying a statement that has not given it other rows so far"},
+	Restored:     {suspect | rediscovered, "it comes from a restore that had a doubt"},
 	Copied:       {sudden | suspect, "it is a copy of a server that may have wrong rows"},
 	Merged:       {unlogged, "kingbus has found more faults of servers than it can keep apart"},
 }

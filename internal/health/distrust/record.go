@@ -32,6 +32,7 @@ type Record struct {
 	// Recurs is until when the reason may have recurred without a new record. Earlier evidence does not end the record.
 	Recurs time.Time `json:"recurs,omitzero"`
 	// Sound says from when other servers, by their UUIDs, are known to have the source's rows of these tables.
+	// dispute.go describes its special entries.
 	Sound map[string]time.Time `json:"sound,omitempty"`
 	// Pending means that no fault is known. Such a record leaves no trace when it ends.
 	Pending bool `json:"pending,omitempty"`

@@ -3,14 +3,13 @@ package distrust
 import (
 	"cmp"
 	"crypto/rand"
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 )
 
-// Table is the value of formats.DistrustKey. Its methods return a changed copy.
+// Table has all records. Its methods return a changed copy. stored.go says how the settings hold it.
 type Table struct {
 	// Records has the oldest one first.
 	Records []Record `json:"records,omitempty"`
@@ -22,7 +21,7 @@ type Table struct {
 	Intended []string `json:"intended,omitempty"`
 }
 
-// Limits of a table. Beyond the first two, its oldest records are merged.
+// Limits of a table. Beyond the first two, ended records are merged.
 const (
 	maxRecords = 300
 	maxBytes   = 256 << 10
@@ -122,12 +121,13 @@ func (t Table) EndTables(id string, right Scope, now time.Time) Table {
 }
 
 // Prove returns the table with the evidence that the server with a UUID had the source's rows at a time. right says
-// for which records that holds. It counts only for those that were found earlier.
+// for which records that holds. It counts only for those that were found earlier, and not while the source itself
+// may be the wrong server.
 func (t Table) Prove(uuid string, at time.Time, right func(Record) bool) Table {
 	uuid, t.Records = strings.ToLower(uuid), slices.Clone(t.Records)
 	for i, r := range t.Records {
-		_, known := r.Sound[uuid]
-		if !known && r.Reason.is(unlogged) && !r.IsOf(uuid) && r.Found.Before(at) && right(r) {
+		news := r.Reason.is(unlogged) && !r.IsOf(uuid) && !r.Proves(uuid) && r.Found.Before(at)
+		if news && !r.undecided() && right(r) {
 			t.Records[i].Sound = with(r.Sound, uuid, at)
 		}
 	}
@@ -185,55 +185,6 @@ func (t Table) Expire(oldest time.Time) Table {
 		return !r.Until.IsZero() && r.Until.Before(oldest) && r.Reason != Restored
 	})
 	return t
-}
-
-// Encode returns the value of the setting, or nil for an empty table. now is the time of the changes that Read has
-// found in the keys of the reasons.
-func (t Table) Encode(now time.Time) json.RawMessage {
-	t = t.Stamp(now)
-	for {
-		if len(t.Records)+len(t.Checked)+len(t.Known)+len(t.Intended) == 0 {
-			return nil
-		}
-		value, _ := json.Marshal(t) // it has only strings and times
-		if len(t.Records) <= maxRecords && len(value) <= maxBytes || !t.shrink() {
-			return value
-		}
-		for range len(t.Records) / 10 { // the next records then find room
-			t.merge()
-		}
-	}
-}
-
-// shrink makes a table smaller, and reports whether it could. It never removes a doubt: the two oldest ended records
-// become one about all servers, or else a record gives up the names of its tables. The open records are bounded by
-// the keys of their reasons and by the managed servers.
-func (t *Table) shrink() bool {
-	if t.merge() {
-		return true
-	}
-	i := slices.IndexFunc(t.Records, func(r Record) bool { return len(r.Tables) > 0 && !r.Reason.HasKey() })
-	if i >= 0 {
-		t.Records[i].Scope = AllTables
-	}
-	return i >= 0
-}
-
-// merge joins the two oldest ended records, and reports whether there were two.
-func (t *Table) merge() bool {
-	ended := func(r Record) bool { return !r.Open() }
-	first := slices.IndexFunc(t.Records, ended)
-	if second := slices.IndexFunc(t.Records[first+1:], ended); second >= 0 {
-		a, b := t.Records[first], t.Records[first+1+second]
-		until := slices.MaxFunc([]time.Time{a.Until, b.Until}, time.Time.Compare)
-		t.Records[first] = Record{
-			ID: a.ID, Reason: Merged, Scope: AllTables, Found: until, Until: until,
-			Since: slices.MinFunc([]time.Time{a.Since, b.Since}, time.Time.Compare),
-		}
-		t.Records = slices.Delete(t.Records, first+1+second, first+2+second)
-		return true
-	}
-	return false
 }
 
 // Stamp returns the table in which the changes that Read has found in the keys of the reasons have a time.

@@ -79,7 +79,7 @@ func TestDoubting(t *testing.T) {
 		for _, d := range table.Doubting(taken) {
 			if d.At(hour(tc.moment)) {
 				got = "own"
-				if d.Replay {
+				if d.Bearing == Replay {
 					got = "replay"
 				}
 			}
@@ -134,7 +134,7 @@ func TestOlderNode(t *testing.T) {
 
 // TestInherit: a copy gets the doubts of its donor, and loses its own. A mark counts once.
 func TestInherit(t *testing.T) {
-	mark := doubtmark.Mark{Restored: hour(1), Doubts: []doubtmark.Doubt{{Kind: "memory"}}}
+	mark := doubtmark.Mark{Restored: hour(1), Doubts: []doubtmark.Entry{{Kind: "memory"}}}
 	table := Table{}.Add(Table{}.Unrecorded("s", mark, hour(1))[0], hour(1))
 	table = table.Suspect(Record{Reason: OwnValues, UUID: "r", Scope: Scope{Tables: []string{"d.t"}}}, hour(2))
 	c := Copying{Donor: "s", Source: true, Began: hour(3)}
@@ -178,6 +178,55 @@ func TestBounded(t *testing.T) {
 	}
 }
 
+// TestHourlyJob: a job leaves a record at the replica each hour for a year. No backup between its runs gets a doubt, no
+// snapshot during a run loses it, and neither the source nor another table is concerned.
+func TestHourlyJob(t *testing.T) {
+	var table Table
+	var nightly, monthly []Copy
+	const hours = 365 * 24
+	at := func(n, minute int) time.Time { return hour(n).Add(time.Duration(minute) * time.Minute) }
+	for n := range hours {
+		r := Record{Reason: OwnValues, UUID: "r", Until: at(n, 5)}
+		r.Tables = []string{fmt.Sprint("import.stage", n)}
+		table = table.Add(r, at(n, 0))
+		if n%24 != 0 {
+			continue
+		}
+		backup := Copy{UUID: "r", From: at(n, 20), To: at(n, 40)}
+		nightly = append(nightly[max(0, len(nightly)-13):], backup)
+		if n%(30*24) == 0 {
+			monthly = append(monthly, backup)
+		}
+		table = table.Compact(slices.Concat(nightly, monthly))
+	}
+	if len(table.Records) > maxRecords {
+		t.Errorf("it has %d records", len(table.Records))
+	}
+	table = Decode(table.Encode(hour(hours)))
+	for _, c := range slices.Concat(nightly, monthly, []Copy{{UUID: "s", From: hour(0), To: hour(hours)}}) {
+		if got := table.Doubting(c); len(got) > 0 {
+			t.Fatalf("%+v has the doubt %+v", c, got[0])
+		}
+	}
+	for n := range hours {
+		got := table.Doubting(Copy{UUID: "r", From: at(n, 1), To: at(n, 1), Handed: true})
+		if len(got) != 1 || !got[0].Has(fmt.Sprint("import.stage", n)) || got[0].Has("shop.orders") {
+			t.Fatalf("run %d: got %+v", n, got)
+		}
+	}
+}
+
+func TestConnect(t *testing.T) {
+	moves := []Move{{"d.c", "e.d"}, {"d.a", "d.b"}, {"d.B", "d.c"}, {"x.x", "x.y"}}
+	for name, want := range map[string]string{
+		"d.a": "d.a d.b d.c e.d", "e.d": "d.B d.a d.c e.d", "x.*": "x.*", "d.*": "d.* e.d", "d.other": "d.other",
+	} {
+		if got := strings.Join(Scope{Tables: []string{name}}.Connect(moves).Tables, " "); got != want {
+			t.Errorf("%s: got %s, want %s", name, got, want)
+		}
+	}
+}
+
 // FuzzRead: any settings give a table that can be stored and read again.
 func FuzzRead(f *testing.F) {
 	f.Add(stored, `[{"uuid":"r","other":"s","tables":["d.t"],"more":true}]`)
@@ -189,7 +238,7 @@ func FuzzRead(f *testing.F) {
 		}
 		values[formats.DistrustKey] = Read(values).Encode(hour(12))
 		for _, r := range Read(values).Records {
-			_ = Doubt{Record: r}.Describe("it")
+			_ = CopyDoubt{Record: r}.Describe("it")
 		}
 		if len(Read(values).Records) < len(Decode(values[formats.DistrustKey]).Open("r")) {
 			t.Error("a record is lost")

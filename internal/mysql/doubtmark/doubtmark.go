@@ -25,12 +25,12 @@ import (
 type Mark struct {
 	// Restored is when the restore ended. It identifies the mark, so servers with the same time share its doubts.
 	Restored time.Time `json:"restored"`
-	Doubts   []Doubt   `json:"doubts"`
+	Doubts   []Entry   `json:"doubts"`
 }
 
-// Doubt is one reason why tables may be wrong.
-type Doubt struct {
-	// Kind is the code that --despite accepts.
+// Entry is one reason why tables may be wrong.
+type Entry struct {
+	// Kind is the code that --despite accepts, or distrust.RepairKind.
 	Kind string `json:"kind"`
 	// Tables is empty if any table may be wrong. A name without a table means a whole database.
 	Tables []lexer.TableName `json:"tables,omitempty"`
@@ -89,8 +89,8 @@ func encode(m Mark) string {
 	if base64.StdEncoding.EncodedLen(len(data)) > perColumn*mostColumns {
 		short := Mark{Restored: m.Restored}
 		for _, d := range m.Doubts {
-			if !slices.ContainsFunc(short.Doubts, func(had Doubt) bool { return had.Kind == d.Kind }) {
-				short.Doubts = append(short.Doubts, Doubt{Kind: d.Kind})
+			if !slices.ContainsFunc(short.Doubts, func(had Entry) bool { return had.Kind == d.Kind }) {
+				short.Doubts = append(short.Doubts, Entry{Kind: d.Kind})
 			}
 		}
 		data, _ = json.Marshal(short)

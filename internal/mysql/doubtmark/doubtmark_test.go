@@ -9,7 +9,7 @@ import (
 	"kingbus/internal/mysql/lexer"
 )
 
-var example = Mark{time.Date(2027, 1, 5, 12, 0, 0, 0, time.UTC), []Doubt{
+var example = Mark{time.Date(2027, 1, 5, 12, 0, 0, 0, time.UTC), []Entry{
 	{"memory", []lexer.TableName{{Schema: "shop", Table: "prices"}}}, {Kind: "import"},
 }}
 
@@ -34,10 +34,10 @@ func TestGolden(t *testing.T) {
 func TestTooManyTablesMeanAnyTable(t *testing.T) {
 	var m Mark
 	for i := range 2000 {
-		m.Doubts = append(m.Doubts, Doubt{"statement", []lexer.TableName{{Schema: "shop", Table: fmt.Sprint("t", i)}}})
+		m.Doubts = append(m.Doubts, Entry{"statement", []lexer.TableName{{Schema: "shop", Table: fmt.Sprint("t", i)}}})
 	}
 	got, err := decode(encode(m))
-	if err != nil || !reflect.DeepEqual(got.Doubts, []Doubt{{Kind: "statement"}}) {
+	if err != nil || !reflect.DeepEqual(got.Doubts, []Entry{{Kind: "statement"}}) {
 		t.Errorf("decoded as %+v, %v", got, err)
 	}
 }

@@ -27,15 +27,18 @@ func doubtsOf(state archive.State, source stream.Source, uuid string) (own, repl
 		return roster.Clip(found[0].Text()), ""
 	}
 	all := r.Wrong.Doubting(distrust.Copy{UUID: uuid, Source: uuid == mysqlctl.UUIDOf(source), From: now, To: now})
-	// A refusal says more. The source is not refused for each such reason, so doubtRecords looks again.
-	return describeDoubts(slices.DeleteFunc(all, func(d distrust.Doubt) bool { return d.Reason.Refused() }))
+	// A refusal says more. The source is not refused for each such reason, so doubtRecords looks again. A disputed
+	// source is still the best donor, because the repair needs its backup.
+	return describeDoubts(slices.DeleteFunc(all, func(d distrust.CopyDoubt) bool {
+		return d.Reason.Refused() || d.Bearing == distrust.Disputed
+	}))
 }
 
 // describeDoubts returns the results of doubtsOf.
-func describeDoubts(all []distrust.Doubt) (own, replay string) {
+func describeDoubts(all []distrust.CopyDoubt) (own, replay string) {
 	for _, d := range all {
 		switch {
-		case d.Replay:
+		case d.Bearing != distrust.Own: // later evidence can end it, so it stays out of the manifest
 			replay = cmp.Or(replay, d.Describe("its backup"))
 		case d.Pending:
 		case len(d.Tables) > 0:

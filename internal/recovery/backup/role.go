@@ -8,7 +8,9 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/mysql/gtid"
+	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/storage/archive"
@@ -24,12 +26,16 @@ func (c *creation) noteRole(ctx context.Context, a *archived.Archive, d *donor, 
 	if err != nil && !errors.Is(err, archive.ErrNoState) {
 		return err
 	}
-	role := d.role(followed, nil)
-	if role == backups.RoleForeign {
-		managed, _ := a.Managed(ctx) // an archive without a key does not have them, so the doubt stays
+	role, why := d.role(followed, nil), " is not the source, is not managed, and does not replicate"
+	manages := slices.ContainsFunc(state.Servers, func(s archive.Server) bool { return s.Name != "" })
+	if role == backups.RoleForeign || role == backups.RoleReplica && manages {
+		managed, err := a.Managed(ctx) // an archive without a key does not have them
 		role = d.role(followed, managed)
+		if role == backups.RoleReplica && manages && !d.inGroup(followed) && !d.isListed(state, managed, err == nil) {
+			role, why = backups.RoleForeign, " replicates, but is not managed, so nothing compares its rows. If it is "+
+				"a replica for backups, run `kingbus server add` with --priority never"
+		}
 	}
-	why := " is not the source, is not managed, and does not replicate"
 	listed := slices.ContainsFunc(state.Servers, func(s archive.Server) bool { return s.Address == d.Address() })
 	if role == backups.RoleSource && !listed && !d.state.MariaDB() {
 		switch err := c.awaitOwn(ctx, d, a.Status().Executed); {
@@ -40,8 +46,7 @@ func (c *creation) noteRole(ctx context.Context, a *archived.Archive, d *donor, 
 		}
 	}
 	if role == backups.RoleForeign {
-		c.copy.Manifest.Doubt = d.Name + why + ". So it may be a staging server, whose backups belong into another " +
-			"archive"
+		c.copy.Manifest.Doubt = d.Name + why + ". It may be a staging server, whose backups belong into another archive"
 	}
 	d.isSource = role == backups.RoleSource
 	if state.Format >= formats.Drifts {
@@ -78,8 +83,27 @@ func (d *donor) role(followed stream.Source, managed []mysqlctl.Server) backups.
 	case st.UUID == mysqlctl.UUIDOf(followed) && !node.Differs(source.NodeOf(st.Variables)):
 		return backups.RoleSource
 	case st.Channel.Connected(), st.Channel != nil && st.ReadOnly, slices.ContainsFunc(managed, same),
-		st.Grouped() && (node.Cluster == "" || node.Cluster == st.Member.Cluster):
+		d.inGroup(followed):
 		return backups.RoleReplica
 	}
 	return backups.RoleForeign
+}
+
+// inGroup reports whether a donor is a member of the source's group.
+func (d *donor) inGroup(followed stream.Source) bool {
+	cluster := source.NodeFollowed(followed).Cluster
+	return d.state.Grouped() && (cluster == "" || cluster == d.state.Member.Cluster)
+}
+
+// isListed reports whether a donor is one of the managed servers. The backup machine may reach it at another address
+// than the nodes do, and a restore may have given it another UUID, so either is enough. Unless managed is known, the
+// UUIDs are those at which a leader has read the settings for snapshots, as it does only at managed servers.
+func (d *donor) isListed(state archive.State, managed []mysqlctl.Server, known bool) bool {
+	r := roster.Read(meta.Settings{Values: state.Settings})
+	atAddress := func(s archive.Server) bool { return s.Name != "" && s.Address == d.Address() }
+	withUUID := func(s mysqlctl.Server) bool {
+		return s.UUID == d.state.UUID || s.UUID != "" && s.UUID == r.Wrong.Known[d.state.UUID]
+	}
+	return slices.ContainsFunc(state.Servers, atAddress) || slices.ContainsFunc(managed, withUUID) ||
+		!known && r.ServerSettings(d.state.UUID).Exists()
 }

@@ -1,11 +1,14 @@
 package backup
 
 import (
+	"encoding/json"
 	"testing"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/replication/source"
+	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/stream"
 )
@@ -42,6 +45,38 @@ func TestRole(t *testing.T) {
 			if got := d.role(followed, []mysqlctl.Server{db1.Server, server("2", "r2", maria).Server}); got != role {
 				t.Errorf("%s at %s is %s, want %s", d.UUID, d.Host, got, role)
 			}
+		}
+	}
+}
+
+// TestListed: a replica counts as managed by its address or by its UUID. A staging replica has neither.
+func TestListed(t *testing.T) {
+	state := archive.State{Servers: []archive.Server{{Name: "r1", Address: "r1:3306"}, {Address: "unnamed:3306"}}}
+	state.Settings = map[string]json.RawMessage{
+		formats.DistrustKey:       []byte(`{"known":{"restored":"r"}}`),
+		formats.ServerSettingsKey: []byte(`[{"uuid":"r","values":{"a":"b"}},{"uuid":"removed","values":{"a":"b"}}]`),
+	}
+	for _, tc := range []struct {
+		host, uuid  string
+		known, want bool
+	}{
+		{"r1", "new", true, true},
+		{"localhost", "r", true, true},
+		{"localhost", "restored", true, true},
+		{"localhost", "r", false, true},
+		{"staging", "other", true, false},
+		{"staging", "other", false, false},
+		{"staging", "removed", true, false},
+		{"unnamed", "other", true, false},
+	} {
+		d := donor{state: instance.State{UUID: tc.uuid}}
+		d.Host, d.Port = tc.host, 3306
+		var managed []mysqlctl.Server
+		if tc.known {
+			managed = []mysqlctl.Server{{UUID: "r"}}
+		}
+		if got := d.isListed(state, managed, tc.known); got != tc.want {
+			t.Errorf("%+v: got %t", tc, got)
 		}
 	}
 }

@@ -81,10 +81,10 @@ func (d Doubts) About(n lexer.TableName) Doubts {
 }
 
 // Inherited returns the doubts that make tables of the restored server suspect.
-func (d Doubts) Inherited() (all []doubtmark.Doubt) {
+func (d Doubts) Inherited() (all []doubtmark.Entry) {
 	for _, doubt := range d {
 		if !slices.Contains(EndKinds, doubt.Kind) {
-			all = append(all, doubtmark.Doubt{Kind: doubt.Kind, Tables: doubt.Tables})
+			all = append(all, doubtmark.Entry{Kind: doubt.Kind, Tables: doubt.Tables})
 		}
 	}
 	return all

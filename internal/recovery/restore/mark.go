@@ -14,7 +14,7 @@ import (
 
 // mark adds doubts to the mark of an operator's server, which may be read-only. It keeps those of an earlier restore,
 // because the replay may continue that one. A failure is a warning: the account of a replay need not create tables.
-func mark(ctx context.Context, c mysqlctl.Conn, doubts []doubtmark.Doubt) (warnings []string) {
+func mark(ctx context.Context, c mysqlctl.Conn, doubts []doubtmark.Entry) (warnings []string) {
 	if len(doubts) == 0 {
 		return nil
 	}
@@ -27,7 +27,7 @@ func mark(ctx context.Context, c mysqlctl.Conn, doubts []doubtmark.Doubt) (warni
 	if err == nil {
 		all := had.Doubts
 		for _, d := range doubts {
-			same := func(old doubtmark.Doubt) bool { return old.Kind == d.Kind && slices.Equal(old.Tables, d.Tables) }
+			same := func(old doubtmark.Entry) bool { return old.Kind == d.Kind && slices.Equal(old.Tables, d.Tables) }
 			if !slices.ContainsFunc(all, same) {
 				all = append(all, d)
 			}

@@ -68,7 +68,7 @@ type Options struct {
 	// History is the history of the moment and of the backup, or 0 if the operator has named none.
 	History int
 	// Doubts are the inherited doubts of the plan. Only Step uses them, to mark the server at the end.
-	Doubts []doubtmark.Doubt
+	Doubts []doubtmark.Entry
 	// JudgeAfter is that of the plan. Only Step uses it.
 	JudgeAfter *gtid.Set
 }

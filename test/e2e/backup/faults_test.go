@@ -119,6 +119,9 @@ func (s *site) findsDifferences() {
 	if !slices.Equal(got.Differences, want) {
 		s.Fatalf("got %v, want %v", got.Differences, want)
 	}
+	if !slices.Equal(got.Different, []string{"d.quiet", "d.unlogged"}) {
+		s.Errorf("the stored result names %q", got.Different)
+	}
 }
 
 // findsObstacles checks that a dry run, a wrong version and a missing key leave no directory.

@@ -61,8 +61,8 @@ It copies the first suitable replica, and the source (primary) only if there is 
 The archive has the TLS keys of the managed servers. A server with a different key gets no
 password, and the command goes on with the next one.
 
-A server that is not managed, is not the source and does not replicate may be a staging server.
-That is a doubt, too, and restores prefer other backups.
+A server that is neither managed nor the source may be a staging server. That is a doubt, too, and
+restores prefer other backups. If the cluster manages no server, each replica counts as its own.
 
 If the only suitable replica may have wrong rows, the command refuses, unless you give
 "--despite backup". If the source may have wrong rows, or a doubt shows only in the copy, it stores

@@ -53,6 +53,9 @@ type Request struct {
 	Planned func(Plan)
 	// Refuse gets the first plan of a restore, before anything is fetched or changed. It may be nil.
 	Refuse func(Plan) error
+
+	// replica is Into.Replica.
+	replica bool
 }
 
 // Plan says from which backup a server is restored, and what it will have.
@@ -81,6 +84,8 @@ type Plan struct {
 	manifest backups.Manifest
 	survey   *restore.Survey // set unless Replay is nil or full
 	surveyed time.Duration
+	// repairs has the disputed tables, which a replica gets from a copy of its source.
+	repairs distrust.Scope
 }
 
 // OtherDonor returns the name of the backup's server, or "" if that name is this address.
@@ -233,9 +238,12 @@ func (j *restoreJob) judge(ctx context.Context, p *Plan) error {
 	chosen.Manifest = p.manifest // even if the listing lacks it
 	p.LastTest, p.Proof = lastMeasured(listed), proofOf(listed, *p)
 	if p.WithoutBinlog && chosen.Server.Role == backups.RoleSource { // it has all that the source had
-		chosen.Wrong = slices.DeleteFunc(chosen.Wrong, func(d distrust.Doubt) bool { return d.Replay })
+		chosen.Wrong = slices.DeleteFunc(chosen.Wrong, func(d distrust.CopyDoubt) bool {
+			return d.Bearing == distrust.Replay
+		})
 	}
-	p.doubtRows(slices.Concat(chosen.DoubtsAt(j.moment(*p), "backup "+p.Backup), failedTest(listed, p.Backup)))
+	doubts := slices.Concat(chosen.DoubtsAt(j.moment(*p), "backup "+p.Backup), failedTest(listed, p.Backup))
+	j.doubtRows(ctx, p, chosen.Server.UUID, doubts)
 	return j.check(ctx, p, j.Planned)
 }
 

@@ -11,10 +11,12 @@ import (
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/health/distrust"
+	"kingbus/internal/mysql/doubtmark"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
 	"kingbus/internal/recovery/backup/archived"
+	"kingbus/internal/recovery/restore"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/stream"
 )
@@ -31,7 +33,8 @@ func DoubtsOf(ctx context.Context, a *archived.Archive, id string) ([]string, er
 }
 
 // preferSound puts the backups whose rows may be wrong behind the others, and those whose replay may lack rows between
-// them. Those of foreign servers stay the last choice.
+// them. A disputed backup of the source is better than these, because a repair needs it. Those of foreign servers stay
+// the last choice.
 func (j *restoreJob) preferSound(ctx context.Context) error {
 	if len(j.left) < 2 {
 		return nil
@@ -43,10 +46,12 @@ func (j *restoreJob) preferSound(ctx context.Context) error {
 			return 0
 		case marked.Doubted():
 			return 1
-		case len(marked.Wrong) > 0:
+		case slices.ContainsFunc(marked.Wrong, func(d distrust.CopyDoubt) bool { return !d.EndsWithRepair() }):
 			return 2
+		case len(marked.Wrong) > 0:
+			return 3
 		}
-		return 3
+		return 4
 	}
 	slices.SortStableFunc(j.left, func(a, b backups.Backup) int { return cmp.Compare(rank(a), rank(b)) })
 	return err
@@ -76,18 +81,34 @@ func (j *restoreJob) doubtSnapshot(ctx context.Context, p *Plan) {
 	state, _ := j.from.State(ctx) // a lost state must not prevent a restore
 	marked, _ := j.from.Mark(state, []backups.Backup{b})
 	b.Wrong = marked[0].Wrong
-	p.doubtRows(b.DoubtsAt(j.moment(*p), "the clone"))
+	j.doubtRows(ctx, p, b.Server.UUID, b.DoubtsAt(j.moment(*p), "the clone"))
 }
 
-// doubtRows adds doubts to a plan, with their tables.
-func (p *Plan) doubtRows(all []backups.Doubt) {
+// doubtRows adds doubts to the plan for a copy of the server with a UUID, with their tables. A replica needs the rows
+// of its source, so a dispute about that server is no doubt for it. The operator has decided for the source.
+func (j *restoreJob) doubtRows(ctx context.Context, p *Plan, uuid string, all []backups.RowsDoubt) {
+	j.followMoves(ctx, *p, all)
+	repairs := j.replica && uuid != "" && strings.EqualFold(uuid, mysqlctl.UUIDOf(j.from.Status().Source))
 	for _, d := range all {
+		if repairs && d.EndsWithRepair {
+			p.repairs = p.repairs.Join(d.Scope)
+			continue
+		}
 		if slices.Contains(p.Doubts.Texts(), d.Text) {
 			continue
 		}
 		p.Doubt("backup", d.Text)
 		p.Doubts[len(p.Doubts)-1].Tables = tableNames(d.Scope)
 	}
+}
+
+// mark returns the mark for a server that has got the result of a plan, with some doubts.
+func (p *Plan) mark(doubts restore.Doubts) doubtmark.Mark {
+	m := doubtmark.Mark{Restored: time.Now().UTC(), Doubts: doubts.Inherited()}
+	if !p.repairs.Empty() {
+		m.Doubts = append(m.Doubts, doubtmark.Entry{Kind: distrust.RepairKind, Tables: tableNames(p.repairs)})
+	}
+	return m
 }
 
 // tableNames returns the tables of a scope, or nil for any table. A name with a second dot could mean several.

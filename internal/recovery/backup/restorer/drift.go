@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"kingbus/internal/base/formats"
-	"kingbus/internal/health/distrust"
 	"kingbus/internal/storage/archive/backups"
 )
 
@@ -33,7 +32,7 @@ func withoutDiffering(earlier []backups.Backup, newest backups.Backup, drifts ba
 		switch {
 		case b.Foreign():
 			return !newest.Foreign()
-		case b.Lacks(newest, distrust.Scope{}):
+		case b.Lacks(newest):
 			return true
 		case drifted && d.End == backups.DriftAccepted:
 			return !d.Doubts(b.Manifest) && b.Began.Before(d.Until)

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/doubtmark"
@@ -67,6 +66,7 @@ func RestoreInto(ctx context.Context, a *archived.Archive, r Request, into Into)
 	if into.Dir, err = filepath.Abs(into.Dir); err != nil {
 		return o, err
 	}
+	r.replica = into.Replica
 	if r.Clone != nil {
 		return restoreInPlace(ctx, a, r, into)
 	}
@@ -152,8 +152,7 @@ func (j *restoreJob) fill(ctx context.Context, t *target, server targetServer, o
 			return err
 		}
 		// The doubts of the backup take the place of a mark that it has brought from its server.
-		mark := doubtmark.Mark{Restored: time.Now().UTC(), Doubts: o.Doubts.Inherited()}
-		if err := doubtmark.Write(ctx, conn, mark); err != nil {
+		if err := doubtmark.Write(ctx, conn, o.Plan.mark(o.Doubts)); err != nil {
 			return err
 		}
 		if err := server.advise(ctx, r, conn, o); err != nil {

@@ -325,7 +325,7 @@ func (t *Tested) judge(got, want map[string]string) {
 	}
 	t.Different = nil
 	for _, d := range t.Differences[:min(len(t.Differences), distrust.MaxTables)] {
-		if name := (lexer.Dialect{}).Tokens(d.Table, lexer.MaxTokens); len(name) == 3 {
+		if name := (lexer.Dialect{}).Tokens(d.Table, lexer.MaxTokens); len(name) > 2 {
 			t.Different = append(t.Different, lexer.TableName{Schema: name[0].Text, Table: name[2].Text}.String())
 		}
 	}

@@ -32,6 +32,9 @@ func TestNotCompared(t *testing.T) {
 		"[{`d`.`a.b` --ignore-ta} {`d`.`old` it has a mu} {`tmp`.`t` --ignore-ta}]" {
 		t.Error(text)
 	}
+	if scope := got.Scope(); scope.Names() != "d.new" {
+		t.Errorf("the result names %s", scope.Names())
+	}
 	if text := got.Outcome(); !strings.Contains(text, `1 of 2 tables equal, 3 left out (--ignore-table "tmp.*,`) {
 		t.Error(text)
 	}

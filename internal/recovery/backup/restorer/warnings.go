@@ -11,7 +11,7 @@ import (
 
 // failedTest warns if the last test that has restored a backup, or has compared with it, has failed. A failed
 // test also counts for the backups that its replay has passed.
-func failedTest(all []backups.Backup, id string) []backups.Doubt {
+func failedTest(all []backups.Backup, id string) []backups.RowsDoubt {
 	var last backups.Result
 	for _, b := range all {
 		if b.Foreign() && b.ID != id { // the rows of a staging server say nothing about ours
@@ -31,7 +31,7 @@ func failedTest(all []backups.Backup, id string) []backups.Doubt {
 	tables.More = tables.More || !last.Differs()
 	text := fmt.Sprintf("the last test with backup %s %s. The restored data may differ from those of the "+
 		"source. `kingbus backup test --backup %s` shows the details", id, last.Outcome(), last.Backup)
-	return []backups.Doubt{{Text: text, Scope: tables}}
+	return []backups.RowsDoubt{{Text: text, Scope: tables, To: last.Ended}}
 }
 
 // upgraded warns if a later release series than that of a plan's backup has written a file of its replay. open is

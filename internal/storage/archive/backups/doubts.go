@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -26,19 +27,39 @@ func markWrong(all []Backup, t distrust.Table) {
 	}
 }
 
-// Lacks reports whether a known fault explains why a replay of this backup differs from a later one in some tables.
-// Drifts have their own rules.
-func (b Backup) Lacks(later Backup, tables distrust.Scope) bool {
-	var explained distrust.Scope
-	for _, d := range b.Wrong {
-		shared := func(its distrust.Doubt) bool { return its.ID == d.ID }
+// Lacks reports whether a known fault makes a replay of this backup differ from a later one. Drifts have their own
+// rules.
+func (b Backup) Lacks(later Backup) bool {
+	return slices.ContainsFunc(b.faultsBefore(later), func(d distrust.CopyDoubt) bool {
+		shared := func(its distrust.CopyDoubt) bool { return its.ID == d.ID && its.Bearing == d.Bearing }
+		return !d.Empty() && !slices.ContainsFunc(later.Wrong, shared)
+	})
+}
+
+// faultsBefore returns the doubts of a replay up to a later backup. It leaves out what tests have found, because
+// further tests must confirm or end that. But none can once such a finding has ended in favour of the replica.
+func (b Backup) faultsBefore(later Backup) []distrust.CopyDoubt {
+	return slices.DeleteFunc(slices.Clone(b.Wrong), func(d distrust.CopyDoubt) bool {
 		fromTest := d.Reason == distrust.Tested || d.Reason == distrust.Unlogged
-		if !fromTest && !d.Pending && d.At(later.Began) && !slices.ContainsFunc(later.Wrong, shared) {
-			explained = explained.Join(d.Scope)
+		outvoted := d.WasDisputed() && !d.Open() && d.Bearing != distrust.Own && later.Began.After(d.Until)
+		return fromTest && !outvoted || d.Pending || !d.At(later.Began)
+	})
+}
+
+// explains reports whether known faults account for the tables in which a replay of this backup differs from a later
+// one. The test then says nothing about any server as it is now.
+func (b Backup) explains(later Backup, tables distrust.Scope) bool {
+	faults := b.faultsBefore(later)
+	for _, d := range later.faultsBefore(later) {
+		if d.Bearing == distrust.Disputed || d.Bearing == distrust.Own && !d.Open() {
+			faults = append(faults, d)
 		}
 	}
-	unexplained := func(name string) bool { return !explained.Has(name) }
-	return !explained.Empty() && !slices.ContainsFunc(tables.Tables, unexplained)
+	unexplained := func(name string) bool {
+		return !slices.ContainsFunc(faults, func(d distrust.CopyDoubt) bool { return d.Has(name) })
+	}
+	known := slices.ContainsFunc(faults, func(d distrust.CopyDoubt) bool { return !d.Empty() })
+	return known && !slices.ContainsFunc(tables.Tables, unexplained)
 }
 
 // Scope returns the tables in which a test has found different rows.
@@ -74,7 +95,8 @@ func withTests(t distrust.Table, all []Backup, drifts Drifts) distrust.Table {
 	for _, r := range tests {
 		from, _ := l.Find(r.Restored)
 		b, _ := l.Find(r.Backup)
-		if !r.Differs() || from.Server.Role != RoleSource || b.Server.Role != RoleSource || from.Lacks(b, r.Scope()) {
+		ofSource := from.Server.Role == RoleSource && b.Server.Role == RoleSource
+		if !r.Differs() || !ofSource || from.explains(b, r.Scope()) {
 			continue
 		}
 		// The later backup has the changes, so the record ends where it begins.
@@ -105,9 +127,20 @@ func (in Binlog) Learn(l Listing, servers map[string]string, now time.Time) (Dri
 			t = t.SuspectReplicas(r, servers, now)
 		}
 	}
+	for _, d := range drifts {
+		// Nobody can switch to a server that is not managed. One that differs from its own backup is the wrong one.
+		against, _ := Listing{Backups: all}.Find(d.Against)
+		if against.Server.Role == RoleSource && !d.IsOf(against.Manifest) {
+			t = t.Dispute(func(r distrust.Record) bool {
+				return r.Reason == distrust.Tested && r.Found.Equal(d.Found) && servers[r.UUID] != "" &&
+					!slices.ContainsFunc(in.Wrong.Records, r.Shares)
+			}, against.Server.UUID)
+		}
+	}
 	v := Inventory{failures: l.Failures}
+	var copies []distrust.Copy
 	for _, b := range all {
-		v.Backups = append(v.Backups, Judged{Backup: b})
+		v.Backups, copies = append(v.Backups, Judged{Backup: b}), append(copies, b.Copy())
 	}
 	_, corrupt := v.openFailures(now)
 	t = t.End(func(r distrust.Record) bool {
@@ -120,40 +153,55 @@ func (in Binlog) Learn(l Listing, servers map[string]string, now time.Time) (Dri
 			Scope: distrust.AllTables,
 		}, now)
 	}
-	return drifts, t
+	return drifts, t.Compact(copies)
 }
 
 // Doubted reports whether the rows of a backup may be wrong even if it passes a test. It needs Binlog.Mark.
 func (b Backup) Doubted() bool {
-	own := func(d distrust.Doubt) bool { return !d.Replay }
+	own := func(d distrust.CopyDoubt) bool { return d.Bearing == distrust.Own }
 	return b.Drift != nil || b.Foreign() || slices.ContainsFunc(b.Wrong, own)
 }
 
-// Doubt is why a restore from a backup may have wrong rows in some tables.
-type Doubt struct {
+// RowsDoubt is why a restore from a backup may have wrong rows in some tables.
+type RowsDoubt struct {
 	Text string
 	distrust.Scope
+	// The tables have had these names at some time between From and To. Both are zero for the time of the backup.
+	From, To time.Time
+	// EndsWithRepair is that of distrust.CopyDoubt.
+	EndsWithRepair bool
 }
 
 // DoubtsAt returns the doubts that a restore to a moment has because of the servers. what names the backup. It needs
 // Binlog.Mark.
-func (b Backup) DoubtsAt(moment time.Time, what string) (all []Doubt) {
-	drifted := distrust.AllTables
+func (b Backup) DoubtsAt(moment time.Time, what string) (all []RowsDoubt) {
+	var drifted distrust.Scope
 	for _, d := range b.Wrong {
 		switch {
 		case b.Drift != nil && d.Reason == distrust.Tested && d.Found.Equal(b.Drift.Found):
-			drifted = d.Scope
+			drifted = drifted.Join(d.Scope)
 		case d.At(moment):
-			all = append(all, Doubt{d.Describe(what), d.Scope})
+			from := d.Found
+			if d.Reason == distrust.Tested { // the names are those in a backup from before the test
+				from = cmp.Or(d.Since, from)
+			}
+			all = append(all, RowsDoubt{
+				Text: d.Describe(what), Scope: d.Scope, From: from, To: cmp.Or(d.Until, Latest),
+				EndsWithRepair: d.EndsWithRepair(),
+			})
 		}
 	}
 	if b.Doubt != "" && (!b.Recorded || !b.hasTable) {
-		all = append(all, Doubt{what + " " + DoubtText(b.Doubt), distrust.AllTables})
+		all = append(all, RowsDoubt{Text: what + " " + DoubtText(b.Doubt), Scope: distrust.AllTables})
+	}
+	if drifted.Empty() {
+		drifted = distrust.AllTables
 	}
 	if d := b.Drift; d != nil {
-		all = append(all, Doubt{fmt.Sprintf("%s may have wrong rows, because the test of %s UTC found different "+
-			"rows in a backup of the same server, %s. It compared them with backup %s",
-			what, d.Found.UTC().Format(time.DateTime), d.Server, d.Against), drifted})
+		text := fmt.Sprintf("%s may have wrong rows, because the test of %s UTC found different rows in a backup of "+
+			"the same server, %s. It compared them with backup %s",
+			what, d.Found.UTC().Format(time.DateTime), d.Server, d.Against)
+		all = append(all, RowsDoubt{Text: text, Scope: drifted, From: d.Since, To: cmp.Or(d.Until, Latest)})
 	}
 	return all
 }

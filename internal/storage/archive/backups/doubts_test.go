@@ -59,3 +59,34 @@ func TestRepairExplainsTest(t *testing.T) {
 		}
 	}
 }
+
+// TestDriftDisputesSource: a replica differs from a backup of the source, so a later backup of the source has a doubt.
+// After a switch to the replica and a rebuild of the source, a test from that backup blames nobody.
+func TestDriftDisputesSource(t *testing.T) {
+	l := twoNights("r", RoleReplica)
+	l.Backups[0].Server = Server{UUID: "s", Role: RoleSource}
+	now := l.Backups[1].Began.Add(2 * time.Hour)
+	backup := func(role Role, hours time.Duration) Backup {
+		began := now.Add(hours * time.Hour)
+		return Backup{Manifest: Manifest{ID: newID(began), Began: began, Server: Server{UUID: "s", Role: role}}}
+	}
+	during, rebuilt := backup(RoleSource, 1), backup(RoleReplica, 3)
+	var in Binlog
+	for _, servers := range []map[string]string{nil, {"s": "db1", "r": "db2"}} {
+		in.Drifts, in.Wrong = Binlog{}.Learn(l, servers, now)
+		marked, _ := in.Mark(append(l.Backups, during))
+		if got := marked[2].Doubts(); len(got) > 0 != (servers != nil) {
+			t.Fatalf("with the managed servers %v: got %q", servers, got)
+		}
+	}
+	in.Drifts, _ = in.Drifts.End(func(Drift) bool { return true }, DriftAccepted, now.Add(2*time.Hour))
+	rebuilt.Tests = []Result{{
+		Backup: rebuilt.ID, Restored: during.ID, Ended: now.Add(4 * time.Hour), Tables: 1, Different: []string{"d.t"},
+		Failure: "tables differ",
+	}}
+	in.Wrong = in.Wrong.End(func(distrust.Record) bool { return true }, now.Add(2*time.Hour))
+	marked, drifts := in.Mark(append(l.Backups, during, rebuilt))
+	if len(marked[2].Doubts()) == 0 || len(drifts) != 1 {
+		t.Errorf("got %q and %+v", marked[2].Doubts(), drifts)
+	}
+}

@@ -159,7 +159,7 @@ func blamed(all []Backup, r Result) (b Backup, against string, found bool) {
 	from, listed := Listing{Backups: all}.Find(r.Restored)
 	b, found = Listing{Backups: all}.Find(r.Backup)
 	switch d := from.Drift; {
-	case !found, b.Foreign(), from.Foreign(), from.Lacks(b, r.Scope()):
+	case !found, b.Foreign(), from.Foreign(), from.explains(b, r.Scope()):
 		return b, "", false
 	case !listed && b.Server.Role == RoleReplica: // a leader has judged the test while it could see both backups
 		return b, "", false

@@ -51,7 +51,7 @@ type Backup struct {
 	// Drift is nil unless Binlog.Mark has found one that doubts this backup.
 	Drift *Drift
 	// Wrong has the doubts that Binlog.Mark has found in the table of reasons.
-	Wrong []distrust.Doubt
+	Wrong []distrust.CopyDoubt
 	// hasTable means that this table had records, so the archive has not lost it.
 	hasTable bool
 }

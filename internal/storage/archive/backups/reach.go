@@ -114,7 +114,7 @@ func (l Listing) Judge(in Binlog) Inventory {
 				}
 			}
 		}
-		j.Wrong = slices.DeleteFunc(j.Wrong, func(d distrust.Doubt) bool {
+		j.Wrong = slices.DeleteFunc(j.Wrong, func(d distrust.CopyDoubt) bool {
 			return !j.Range.Present() && !d.At(j.Range.To) // it restores no such moment
 		})
 		out.Backups = append(out.Backups, j)

@@ -1,9 +1,7 @@
 package upload
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -49,7 +47,7 @@ func (t *term) noteWrong(ctx context.Context) {
 	l, now := *t.backupList.Load(), time.Now()
 	in := backups.Binlog{Source: sourceOf(st), Drifts: backups.ParseDrifts(settings.Values[formats.DriftsKey])}
 	in.Head, _ = t.Archive.Split()
-	in.Wrong = distrust.Read(settings.Values).Stamp(now)
+	in.Wrong = distrust.Read(settings.Values).Stamp(now).Follow(settings.Values, now)
 	drifts, wrong := in.Learn(l, distrust.Servers(settings.Values), now)
 	if len(in.Head) > 0 && len(l.Damaged) == 0 && !t.Archive.Unread() {
 		oldest := in.Head[0].Created // a snapshot needs only the binlog
@@ -61,10 +59,11 @@ func (t *term) noteWrong(ctx context.Context) {
 		wrong = wrong.Expire(oldest)
 		drifts = slices.DeleteFunc(drifts, func(d backups.Drift) bool { return !d.Open() && d.Until.Before(oldest) })
 	}
-	values := map[string]json.RawMessage{formats.DistrustKey: wrong.Encode(now)}
+	values := distrust.Changes(settings.Values, wrong.Encode(now), st.Node.Format)
 	if !slices.Equal(drifts, in.Drifts) {
 		values[formats.DriftsKey] = meta.Encode(append(backups.Drifts{}, drifts...))
-	} else if bytes.Equal(values[formats.DistrustKey], settings.Values[formats.DistrustKey]) {
+	}
+	if len(values) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(meta.Automatic(ctx), backupsEvery)

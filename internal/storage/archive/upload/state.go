@@ -210,8 +210,9 @@ func stateOf(st stream.Status, settings meta.Settings) archive.State {
 			state.Variables[name] = value
 		}
 	}
-	for _, key := range publicSettings() {
-		if value, ok := settings.Values[key]; ok {
+	public := publicSettings()
+	for key, value := range settings.Values {
+		if slices.Contains(public, key) || strings.HasPrefix(key, formats.EndedRecordPrefix) {
 			state.Settings[key] = value
 		}
 	}
