@@ -43,7 +43,8 @@ func (s *Store) NoteDDL(ctx context.Context, at binlog.Position, ddl distrust.DD
 		}
 		var moved distrust.Table
 		r.changeTable(values, func(t distrust.Table, now time.Time) distrust.Table {
-			if moved = t.Move(ddl, now); change == nil {
+			moved = t.Move(ddl, now)
+			if change == nil {
 				return moved
 			}
 			return change(r, moved, now)

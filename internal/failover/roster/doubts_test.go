@@ -60,8 +60,8 @@ func (w walk) next() {
 	case n < 3 && quiet:
 		w.hide(server, table, w.fresh())
 	case n < 3 && complete && replica: // the operator repairs either server without the binlog
-		pair := []string{server, w.source}
-		if i := w.rand.IntN(2); !w.equal(w.data[server][table], w.data[w.source][table]) {
+		pair, i := []string{server, w.source}, w.rand.IntN(2)
+		if !w.equal(w.data[server][table], w.data[w.source][table]) {
 			w.hide(pair[i], table, w.data[pair[1-i]][table])
 		}
 	case n == 3 && quiet:
