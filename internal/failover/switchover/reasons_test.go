@@ -90,6 +90,7 @@ var (
 		distrust.Missing:      {"y y y y y y y y - y -", noteMissing},
 		distrust.Unreplicated: {"y y - y y y y y - - y", ownRecord(distrust.Unreplicated)},
 		distrust.OwnValues:    {"y y - y y y y y - - y", ownRecord(distrust.OwnValues)},
+		distrust.Repeated:     {"- - - - - - - - - - -", ownRecord(distrust.Repeated)},
 		distrust.Copied:       {"y y - y y y y y - - y", ownRecord(distrust.Copied)},
 		distrust.Restored:     {"y y - y y y y y - - y", noteRestored},
 		// These two have ended from the start, so they concern only what can be restored.
