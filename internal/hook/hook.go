@@ -328,6 +328,9 @@ type Sending struct {
 	// At is the position after the event in the served binlog. For an event that is in no file, it
 	// is the position that the replica has reached.
 	At binlog.Position
+	// Ahead is what the replica adds to At when it acknowledges the event. A replica adds up the lengths
+	// of its events, and those of an unpacked transaction differ from the length in the binlog.
+	Ahead int64
 	// Length is the length of the event in bytes.
 	Length uint64
 	// Header is, in BeforeSend, the header of the observer that is called: see Framer.

@@ -68,6 +68,8 @@ type reader struct {
 	// asked is the last position for which an acknowledgement was requested, or up to which the
 	// replica's own request was one.
 	asked place
+	// shifted has the open requests that the replica will answer with another position, oldest first.
+	shifted []shift
 }
 
 // NewAckReceiver returns an AckReceiver. Register it with Observe, and end it with Close.
@@ -334,7 +336,7 @@ func (a *AckReceiver) BeforeSend(d *hook.Dump, e *hook.Sending) error {
 	if r.sent.compare(at) < 0 {
 		r.sent = at
 	}
-	if a.asksLocked(r, at, last, e.Stored) {
+	if a.asksLocked(r, at, last, e.Stored) && r.expect(at, e.Ahead) {
 		e.Header[1] |= flagAsk
 		e.Asked, e.Restart = true, true
 		r.asked = at
@@ -371,9 +373,10 @@ func (a *AckReceiver) asksLocked(r *reader, at, last place, stored bool) bool {
 // may rely on it.
 func (a *AckReceiver) Received(d *hook.Dump, packet []byte) {
 	file, at, err := a.parseAck(packet)
-	end := binlog.Position{File: file, Pos: at.pos}
 	a.mu.Lock()
 	r := a.dumps[d]
+	at = r.meant(at)
+	end := binlog.Position{File: file, Pos: at.pos}
 	if err == nil && at.compare(r.sent) > 0 {
 		err = fmt.Errorf("it is for position %d of file number %d, but events were sent only up to %d of file number "+
 			"%d",
