@@ -13,7 +13,7 @@ import (
 func (n *Node) restorer() *restore.Restorer {
 	return restore.New(restore.Restorer{
 		Binlog: n.binlog, Users: n.users, Managed: n.servers.Store.Servers, Source: n.leader().Look,
-		Archive: n.archiver.Archive(), Dialer: n.dialer, Vouch: n.witness.Vouch,
+		Archive: n.archiver.Archive(), Dialer: n.dialer, Vouch: n.witness.Vouch, InCluster: true,
 		Nodes: func() []mysqlctl.Node { return n.replicaNodes("") },
 		Followed: func() string {
 			if f := n.following.Load(); !f.Setting.Stopped {

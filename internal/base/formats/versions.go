@@ -20,6 +20,8 @@ const (
 	LongTerm = 8
 	// LeaderCompares is for the password with which the leader compares suspect tables, and all that follows from it.
 	LeaderCompares = 13
+	// Cascades is for trusting a replica after a REPLACE. An older node lets replicas repeat logged cascades.
+	Cascades = 13
 )
 
 // Version describes a data format for docs/format/records.md.

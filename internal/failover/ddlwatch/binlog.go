@@ -174,7 +174,7 @@ func (r *reading) configure() {
 	}
 	f := &r.follower
 	f.Lower, f.Hidden = now.Source.Variables["lower_case_table_names"] == "1", r.hidden
-	f.Replaces = scan.HasReplaces(now.Source.Version)
+	f.Replaces = scan.HasReplaces(now)
 }
 
 // hidden reports whether a table is in hidden-statement-tables, or in the database mysql, which no comparison reads.

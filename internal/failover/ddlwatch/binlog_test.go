@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
@@ -86,8 +87,11 @@ func (s *site) dial(_ context.Context, to mysqlctl.Server) (mysqlctl.Client, err
 	return server{site: s}, nil
 }
 
-func newSite(t *testing.T) *site {
-	s := &site{T: t, stream: historytest.Empty(t), writer: historytest.NewWriter(t)}
+// newSite returns a site in an upgrade, where a REPLACE still makes tables suspect.
+func newSite(t *testing.T) *site { return newSiteAt(t, formats.Cascades-1) }
+
+func newSiteAt(t *testing.T, format uint16) *site {
+	s := &site{T: t, stream: historytest.EmptyAt(t, format), writer: historytest.NewWriter(t)}
 	s.Watcher = Watcher{
 		Fleet: fleet.New(s.stream, host{source: "db1:3306"}, nil), Binlog: &catalogue.Catalogue{Stream: s.stream},
 		Dial: s.dial, Log: slog.New(slog.DiscardHandler), logbook: new(logbook),
@@ -246,6 +250,17 @@ func TestRepeatedStatement(t *testing.T) {
 		time.Sleep(time.Second)
 		if second := read(); !reflect.DeepEqual(first, second) || s.queries != queries {
 			t.Errorf("got %+v, after %d more queries", second, s.queries-queries)
+		}
+	})
+}
+
+// TestReplaceAfterUpgrade: all nodes keep the replicas from cascading, so a REPLACE costs no doubt and no query.
+func TestReplaceAfterUpgrade(t *testing.T) {
+	historytest.InBubble(t, func(t *testing.T) {
+		s := newSiteAt(t, formats.Cascades)
+		s.write("REPLACE p")
+		if got := s.lead(); got != "" || s.queries > 0 {
+			t.Errorf("got %q after %d queries", got, s.queries)
 		}
 	})
 }

@@ -180,6 +180,9 @@ func (r *PayloadReader) Next() ([]byte, error) {
 	return r.head, nil
 }
 
+// Last reports whether the event that Next has begun is the last one that the payload announces. It needs Reset.
+func (r *PayloadReader) Last() bool { return r.missing == 0 }
+
 // Whole returns the event that Next has begun, or its first limit bytes if it is longer. It never returns
 // less than Next did. The bytes are valid until the next call of Next.
 func (r *PayloadReader) Whole(limit int) ([]byte, error) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/version"
 )
 
 // Flags of a rows event.
@@ -18,10 +19,25 @@ const (
 	FlagSQLForeignKeys = 16
 )
 
+// FlagsAt is the position of the flags in a rows event.
+const FlagsAt = binlog.HeaderSize + 6
+
 // HidesCascades reports whether foreign keys may have added changes to those of a rows event that the binlog lacks.
 func HidesCascades(ev []byte, mariaDB bool) bool {
-	const flags = binlog.HeaderSize + 6
-	return len(ev) > flags && ev[flags]&FlagNoForeignKeyChecks == 0 && (mariaDB || ev[flags]&FlagSQLForeignKeys == 0)
+	return len(ev) > FlagsAt && ev[FlagsAt]&FlagNoForeignKeyChecks == 0 &&
+		(mariaDB || ev[FlagsAt]&FlagSQLForeignKeys == 0)
+}
+
+// LogsCascades reports whether a server of a version can set FlagSQLForeignKeys. Forks of earlier versions may
+// use that bit for something else.
+func LogsCascades(server string) bool { return version.Of(server).MySQLAtLeast(9, 6, 0) }
+
+// RepeatsCascades reports whether ev begins a rows event whose cascades an applier would run again, although the
+// binlog has them. FlagNoForeignKeyChecks prevents that. The event must be from a server with LogsCascades.
+func RepeatsCascades(ev []byte) bool {
+	const typeAt = 4
+	return len(ev) > FlagsAt && ChangeOf(binlog.EventType(ev[typeAt])) != "" &&
+		ev[FlagsAt]&(FlagSQLForeignKeys|FlagNoForeignKeyChecks) == FlagSQLForeignKeys
 }
 
 // defaultMaxInflated is the default of Reader.MaxInflated.

@@ -133,6 +133,19 @@ type ForeignKey struct {
 // Child returns the table that has the key.
 func (k ForeignKey) Child() lexer.TableName { return lexer.TableName{Schema: k.Schema, Table: k.Table} }
 
+// Orphans returns the part of a SELECT from its FROM on, which finds the rows without a parent. child and parent are
+// the key's tables, or copies of them.
+func (k ForeignKey) Orphans(child, parent lexer.TableName) string {
+	var columns, equal []string
+	for i, name := range k.Columns {
+		columns = append(columns, "c."+lexer.QuoteName(name))
+		equal = append(equal, "p."+lexer.QuoteName(k.ParentColumns[i])+" = "+columns[i])
+	}
+	return " FROM " + child.Quoted() + " c WHERE " + strings.Join(columns, " IS NOT NULL AND ") +
+		" IS NOT NULL AND NOT EXISTS (SELECT 1 FROM " + parent.Quoted() + " p WHERE " +
+		strings.Join(equal, " AND ") + ")"
+}
+
 // Parent returns the table that the key refers to.
 func (k ForeignKey) Parent() lexer.TableName {
 	return lexer.TableName{Schema: k.ParentSchema, Table: k.ParentTable}

@@ -10,11 +10,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/storage/scan"
 )
-
-// This file deals with two bugs of MySQL in the replay of cascading foreign keys. Both need a look at the server's
-// tables, so they do nothing for those that the account may not see.
 
 // openChildren opens the tables that a cascade may reach, if they have a virtual column or a functional index.
 // MySQL 8.0 and 8.4 crash if the applier cascades into such a table before any statement has opened it.
@@ -23,7 +19,7 @@ import (
 // and DDL. A session that held the table open would block the DDL of the replay.
 //
 // limit is the time for the list of the tables, or 0. The server's refusals are no errors, because most replays
-// need none of these tables.
+// need none of these tables. So it does nothing for tables that the account may not see.
 func openChildren(ctx context.Context, c mysqlctl.Conn, limit time.Duration) error {
 	if c.MariaDB() {
 		return nil
@@ -49,14 +45,4 @@ func unlessRefused(err error) error {
 		return nil
 	}
 	return err
-}
-
-type children = instance.Children
-
-// readChildren adds the keys of a server to known, if the source can have the bug of scan.Replaces.
-func (g Goal) readChildren(ctx context.Context, c mysqlctl.Conn, known children) error {
-	if !scan.HasReplaces(g.r.Binlog.Status().Source.Version) {
-		return nil
-	}
-	return known.Read(ctx, c)
 }

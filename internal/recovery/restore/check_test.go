@@ -130,7 +130,8 @@ func testSkip(t *testing.T) {
 	}
 	r.server.slow = false
 	r.server.start()
-	if far, err := r.Step(t.Context(), target, p.End, to.Options, false); err != nil || !far.Done {
+	far, err := r.Step(t.Context(), target, p.End, to.Options, false)
+	if err != nil || !far.Done || len(far.Doubts) != 1 || !strings.Contains(far.Doubts[0].Text, "parent in d.p: 2.") {
 		t.Errorf("%+v, %v", far, err)
 	}
 }

@@ -163,7 +163,7 @@ func (l *lackingTables) add(names ...lexer.TableName) {
 }
 
 // withChildren adds to the tables of a doubt those that their foreign keys can change.
-func withChildren(tables lackingTables, keys children) []lexer.TableName {
+func withChildren(tables lackingTables, keys instance.Children) []lexer.TableName {
 	for _, parent := range tables {
 		tables.add(keys.Below(parent)...)
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/storage/scan"
 )
 
@@ -41,7 +42,7 @@ func TestMemoryCopy(t *testing.T) {
 
 // TestMemoryReach: the doubt names each table that the rows of d.m can reach. c is a child of p.
 func TestMemoryReach(t *testing.T) {
-	keys := children{{Schema: "d", Table: "p"}: {{Schema: "d", Table: "c"}}}
+	keys := instance.Children{{Schema: "d", Table: "p"}: {{Schema: "d", Table: "c"}}}
 	for statements, want := range map[string]string{
 		"INSERT INTO t SELECT * FROM m; INSERT INTO u VALUES (1)":           "t",
 		"INSERT INTO u SELECT * FROM t; INSERT INTO t SELECT * FROM m":      "t",

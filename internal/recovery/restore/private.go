@@ -10,7 +10,7 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/mysql/instance"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
@@ -53,8 +53,10 @@ func (g Goal) Replay(
 	if st.left(g.place) == 0 {
 		return nil, g.r.fits(ctx, st, g.place)
 	}
-	keys := children{}
-	fulltext, err := g.readDefinitions(ctx, c, keys)
+	if err := openChildren(ctx, c, 0); err != nil {
+		return nil, err
+	}
+	fulltext, err := fulltextTables(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +75,8 @@ func (g Goal) Replay(
 	if err != nil {
 		return nil, err
 	}
-	if err := c.Adjust(ctx, st.Replayed, gtid.Set{}, g.r.leftOut(st)); err != nil {
+	skipped := g.r.leftOut(st)
+	if err := c.Adjust(ctx, st.Replayed, gtid.Set{}, skipped); err != nil {
 		return nil, err
 	}
 	all := st.left(g.place)
@@ -98,8 +101,9 @@ func (g Goal) Replay(
 	if err == nil {
 		later, err = followed.after(ctx, c)
 	}
-	if err == nil { // the replay may have added keys
-		err = g.readChildren(ctx, c, keys)
+	keys := instance.Children{}
+	if err == nil && len(copies) > 0 {
+		err = keys.Read(ctx, c)
 	}
 	for i := range copies {
 		copies[i].Tables = withChildren(copies[i].Tables, keys)
@@ -111,18 +115,9 @@ func (g Goal) Replay(
 	if err != nil {
 		return doubts, g.r.explain(err)
 	}
-	return doubts, errors.Join(g.r.fits(ctx, st, g.place), c.Leave(ctx))
-}
-
-// readDefinitions fills keys from a server before its replay, and returns its tables with FULLTEXT indexes.
-func (g Goal) readDefinitions(ctx context.Context, c mysqlctl.Conn, keys children) ([]lexer.TableName, error) {
-	if err := openChildren(ctx, c, 0); err != nil {
-		return nil, err
-	}
-	if err := g.readChildren(ctx, c, keys); err != nil {
-		return nil, err
-	}
-	return fulltextTables(ctx, c)
+	skipped.AddSet(g.skip) // an earlier attempt may have left them out
+	orphans, err := g.orphans(ctx, c, skipped, 0)
+	return append(doubts, orphans...), errors.Join(err, g.r.fits(ctx, st, g.place), c.Leave(ctx))
 }
 
 // replayAll brings a server without remote tables to the moment.

@@ -27,6 +27,8 @@ type Restorer struct {
 	Users  *account.Store
 	// Archive explains why a part of the binlog cannot be had. It is nil if the node has none.
 	Archive *archive.Archive
+	// InCluster means that the nodes serve the replay, some of which may run an earlier release.
+	InCluster bool
 	// Ending is zero in a node.
 	Ending Ending
 	// Managed returns the servers that the cluster manages.
@@ -89,6 +91,9 @@ type Progress struct {
 	Doubts Doubts `json:"doubts,omitempty"`
 }
 
+// queryTime limits the slow queries of a Step. Its connection waits 10 s for a response.
+const queryTime = 8 * time.Second
+
 // Step does the next step of a restore up to a boundary. Repeat it until the progress says that it
 // is done. With begin, it starts or continues the replay. Without it, it only looks after a running
 // one. A replay begins only after the checks of Plan.
@@ -127,6 +132,11 @@ func (r *Restorer) Step(
 		if p.Doubts, err = r.judge(ctx, c, st, place); err != nil {
 			return err
 		}
+		orphans, err := r.goalOf(st, place).orphans(ctx, c, how.Skip, queryTime)
+		if err != nil {
+			return err
+		}
+		p.Doubts = append(p.Doubts, orphans...)
 		if p.Warnings, err = remains(ctx, c); err != nil {
 			return err
 		}
@@ -220,7 +230,7 @@ func (r *Restorer) replay(
 	}
 	now, persisted, err := c.Unready(ctx, st.serverID)
 	if err == nil && (begin || len(now) > 0) {
-		err = openChildren(ctx, c, 8*time.Second) // the connection waits 10 s for a response
+		err = openChildren(ctx, c, queryTime)
 	}
 	// A MySQL tries all nodes by itself, but only at the addresses that it was given.
 	moves := begin && st.Waits != "" && (st.maria || st.how.From.Host != "" || !slices.ContainsFunc(st.nodes, st.uses))

@@ -175,6 +175,13 @@ func (f *fake) Query(_ context.Context, sql string) (*wire.Result, error) {
 		return result("text persisted", []string{f.variables["init_replica"], persisted})
 	case strings.Contains(sql, "referential_constraints"):
 		return result("db name")
+	case strings.Contains(sql, "KEY_COLUMN_USAGE"):
+		return result("TABLE_SCHEMA TABLE_NAME CONSTRAINT_NAME ORDINAL_POSITION COLUMN_NAME REFERENCED_TABLE_SCHEMA "+
+			"REFERENCED_TABLE_NAME REFERENCED_COLUMN_NAME", []string{"d", "c", "k", "1", "p", "d", "p", "id"})
+	case strings.Contains(sql, "REFERENTIAL_CONSTRAINTS"):
+		return result("CONSTRAINT_SCHEMA TABLE_NAME")
+	case strings.Contains(sql, "COUNT(*) AS n FROM `d`.`c`"):
+		return result("n", []string{"2"})
 	case strings.Contains(sql, "AS visible"):
 		return result("visible newest logs", []string{"1", f.newest, "1"})
 	case strings.Contains(sql, "SELECT table_schema") && f.old != "":

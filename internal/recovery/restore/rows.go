@@ -30,7 +30,7 @@ type Selection interface {
 func (g Goal) ReplayRows(
 	ctx context.Context, c mysqlctl.Conn, backup gtid.Set, s *Survey, only Selection, show func(binlog.Position),
 ) (doubts Doubts, err error) {
-	if len(s.targeted) > 0 || scan.HasReplaces(g.r.Binlog.Status().Source.Version) {
+	if len(s.targeted) > 0 {
 		fulltext, err := fulltextTables(ctx, c)
 		if err != nil {
 			return nil, err
@@ -109,11 +109,12 @@ const (
 )
 
 // RowWriter applies rows events to a private server with BINLOG statements. Such a statement fires no trigger, and
-// runs the cascades that the source has not logged. After an error, the writer must not be used.
+// runs only the cascades that the source has not logged. After an error, the writer must not be used.
 type RowWriter struct {
 	conn     mysqlctl.Conn
 	format   []byte
 	checksum binlog.Checksum // of the format
+	marks    bool            // its server can log cascades
 	events   []byte
 	// first and last are the positions of the events, for errors.
 	first, last binlog.Position
@@ -147,16 +148,16 @@ func (w *RowWriter) Add(ctx context.Context, format []byte, e *scan.Event) error
 	w.append(e.TableMap, e.Checksum, func([]byte) {})
 	w.append(event, e.Checksum, func(event []byte) {
 		// Without unique checks, MariaDB would begin a bulk load, which later events of the batch must not meet.
-		event[flagsAt] = event[flagsAt]&^rows.FlagNoUniqueChecks | rows.FlagStatementEnd
+		event[rows.FlagsAt] = event[rows.FlagsAt]&^rows.FlagNoUniqueChecks | rows.FlagStatementEnd
+		if w.marks && rows.RepeatsCascades(event) {
+			event[rows.FlagsAt] |= rows.FlagNoForeignKeyChecks
+		}
 	})
 	if len(w.events) < batchSize {
 		return nil
 	}
 	return w.Flush(ctx)
 }
-
-// flagsAt is the position of the flags in a rows event.
-const flagsAt = binlog.HeaderSize + 6
 
 // wholeEvent returns all bytes of a rows event, without compression.
 func wholeEvent(e *scan.Event) ([]byte, error) {
@@ -170,7 +171,7 @@ func wholeEvent(e *scan.Event) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if len(event) <= flagsAt+e.Checksum.Size() {
+	if len(event) <= rows.FlagsAt+e.Checksum.Size() {
 		return nil, fmt.Errorf("%w: the rows event is too short", binlog.ErrMalformed)
 	}
 	return rows.Uncompressed(event, e.Checksum, e.Table, maxEvent)
@@ -199,7 +200,7 @@ func (w *RowWriter) setFormat(ctx context.Context, format []byte) error {
 	if err != nil {
 		return err
 	}
-	w.format, w.checksum = format, f.Checksum
+	w.format, w.checksum, w.marks = format, f.Checksum, rows.LogsCascades(f.Server())
 	err = w.send(ctx, binlog.FormatForStatement(format))
 	if err == nil && !w.conn.MariaDB() {
 		_, err = w.conn.Exec(ctx, "SET gtid_next = 'AUTOMATIC'") // the format has left it undetermined

@@ -29,9 +29,9 @@ type followed struct {
 // whose lists say enough. Those have no XA transactions. It fails only if ctx ends, because the replay shows whether
 // the binlog is really lost.
 func (g Goal) follow(ctx context.Context, backup gtid.Set, fulltext []lexer.TableName) (*followed, error) {
-	source := g.r.Binlog.Status().Source
+	now := g.r.Binlog.Status()
 	f := &followed{words: fulltexts{tables: slices.Clone(fulltext)}}
-	f.Lower, f.Replaces = source.Variables["lower_case_table_names"] == "1", scan.HasReplaces(source.Version)
+	f.Lower, f.Replaces = now.Source.Variables["lower_case_table_names"] == "1", g.r.InCluster && scan.HasReplaces(now)
 	needs := func(frame *scan.Frame) bool { return f.words.needs(frame) || f.Needs(frame) }
 	sieve := &scan.Sieve{Binlog: indexed{g.r.Binlog}, Needs: needs}
 	report := g.reporter(ctx)
@@ -82,8 +82,8 @@ func doubtOf(x scan.Suspect) Doubt {
 	if x.Replaced {
 		d.Kind, d.Text = "replace", fmt.Sprintf(
 			"%s may lack rows or references, because %s has replaced a parent. MySQL 9.7 keeps the children at the "+
-				"source, but a replay or a replica deletes them, or sets them to NULL. Use a later backup of the "+
-				"source, or take them from a restore with --before-gtid %s", namesOf(x), some(x.GTIDs), x.GTIDs[0])
+				"source, but a replay from a node of 0.10.0 deletes them, or sets them to NULL. Replay with "+
+				"--archive, or finish the cluster's upgrade first", namesOf(x), some(x.GTIDs))
 		return d
 	}
 	const most = 5

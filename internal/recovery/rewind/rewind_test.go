@@ -374,6 +374,8 @@ func (f *fixture) refusals() {
 	if f.flavour == mysqltest.MySQL97 { // it logs cascades
 		f.must(err)
 		f.finish()
+		f.must(f.judge("REPLACE INTO parent VALUES (1)")) // neither it nor its inverse may delete the child
+		f.finish()
 	} else {
 		f.refused(err, "foreign key")
 	}

@@ -7,6 +7,8 @@
 //   - For a client by position, each event keeps its end and its length. Clients resume at their difference.
 //   - The output does not depend on the pieces in which events arrive. Clients count events to resume.
 //   - Memory does not depend on the size of rows or transactions.
+//
+// An Unpacker gives other accounts the events of a compressed transaction in the same way, and drops nothing.
 package tablefilter
 
 import (

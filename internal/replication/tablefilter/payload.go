@@ -28,14 +28,19 @@ func (f *Filter) beginPayload(h *binlog.Header, head []byte) error {
 	case f.out.unpacks, len(f.rows.tables) > 0:
 		return ErrUnknown
 	}
-	p := &f.payload
-	p.piece, p.missing, f.out.end = head, int(h.Length)-len(head), h.LogPos
+	f.out.end = h.LogPos
+	return f.payload.begin(h, head, f.unpack)
+}
+
+// begin calls unpack, which reads the event that begins with head.
+func (p *payload) begin(h *binlog.Header, head []byte, unpack func() error) error {
+	p.piece, p.missing = head, int(h.Length)-len(head)
 	if p.missing == 0 {
-		return f.unpack()
+		return unpack()
 	}
 	p.resume, p.stop = iter.Pull(func(yield func(error) bool) {
 		p.pause = yield
-		if err := f.unpack(); err != nil {
+		if err := unpack(); err != nil {
 			yield(err)
 		}
 	})
@@ -75,15 +80,14 @@ func (p *payload) close() {
 	p.reader.Close()
 }
 
-// unpack filters all events in the payload.
-func (f *Filter) unpack() error {
-	p := &f.payload
-	f.out.unpacks, f.out.from = true, binlog.ChecksumNone
-	defer func() { f.out.unpacks, f.out.from, p.piece = false, f.out.checksum, nil }()
-	if err := p.reader.Reset(p, f.out.checksum); err != nil {
+// each calls event with the first bytes of each event in the payload. It calls reserve before the decoder allocates
+// its window.
+func (p *payload) each(c binlog.Checksum, reserve func() error, event func(head []byte) error) error {
+	defer func() { p.piece = nil }()
+	if err := p.reader.Reset(p, c); err != nil {
 		return err
 	}
-	if err := f.reserve(0); err != nil { // before the decoder allocates its window
+	if err := reserve(); err != nil {
 		return err
 	}
 	if p.buffer == nil {
@@ -92,15 +96,26 @@ func (f *Filter) unpack() error {
 	for {
 		head, err := p.reader.Next()
 		if errors.Is(err, io.EOF) {
-			return f.endStatement()
+			return nil
 		}
 		if err == nil {
-			err = f.unpacked(head)
+			err = event(head)
 		}
 		if err != nil {
 			return err
 		}
 	}
+}
+
+// unpack filters all events in the payload.
+func (f *Filter) unpack() error {
+	f.out.unpacks, f.out.from = true, binlog.ChecksumNone
+	defer func() { f.out.unpacks, f.out.from = false, f.out.checksum }()
+	err := f.payload.each(f.out.checksum, func() error { return f.reserve(0) }, f.unpacked)
+	if err != nil {
+		return err
+	}
+	return f.endStatement()
 }
 
 // unpacked filters the event of the payload that begins with head.

@@ -10,8 +10,7 @@ import (
 
 const (
 	// TABLE_MAP and rows events begin with the id of the table in 6 bytes, and flags in 2.
-	flagsAt  = binlog.HeaderSize + 6
-	rowsHead = flagsAt + 2
+	rowsHead = rows.FlagsAt + 2
 	// statementEnd is the flag of the last rows event of a statement. A replica needs it to close the tables.
 	statementEnd = 1
 
@@ -83,7 +82,7 @@ func (f *Filter) rowsEvent(h *binlog.Header, head []byte) (pass bool, err error)
 	if int(h.Length) < rowsHead+f.out.from.Size() {
 		return false, tooShort(h)
 	}
-	s, last := &f.rows, head[flagsAt]&statementEnd != 0
+	s, last := &f.rows, head[rows.FlagsAt]&statementEnd != 0
 	granted, known := s.find(rows.TableID(head))
 	switch {
 	case !known:

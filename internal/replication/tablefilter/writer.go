@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/rows"
 )
 
 // writer writes events in pieces, and gives them their checksums.
@@ -42,7 +43,7 @@ func (w *writer) rewrite(head []byte, last bool) error {
 	size := int(h.Length) - w.from.Size()
 	n := copy(w.scratch[:], head[:min(len(head), size)])
 	if last {
-		w.scratch[flagsAt] |= statementEnd
+		w.scratch[rows.FlagsAt] |= statementEnd
 	}
 	if err := w.begin(h, w.scratch[:n], size); err != nil {
 		return err

@@ -18,7 +18,7 @@ import (
 	"kingbus/test/kit/rig"
 )
 
-var schemas = flag.Int("schemas", 0, "random schemas in TestBehaviour, on each server of -flavours")
+var schemas = flag.Int("schemas", 0, "random schemas in TestLoggedCascades, and in TestBehaviour on each server")
 
 // TestBehaviour restores random schemas, and lets an application work on them. The source shows the right results
 // and errors before it loses anything, and rolls the work back. These must then have the same ones, without a restart:

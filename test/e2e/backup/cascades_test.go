@@ -21,6 +21,10 @@ type undoer struct {
 	*site
 	app *mysqltest.Session
 	dir string // of the scripts
+	// families is the number of families in each web.
+	families int
+	// logged means that the webs are for a server that logs its cascades. They have no twins.
+	logged bool
 }
 
 func newUndoer(t *testing.T, flavour string) *undoer {
@@ -30,7 +34,7 @@ func newUndoer(t *testing.T, flavour string) *undoer {
 	}
 	s.startNode()
 	s.awaitArchive()
-	return &undoer{s, s.session(s.source), t.TempDir()}
+	return &undoer{site: s, app: s.session(s.source), dir: t.TempDir(), families: 6}
 }
 
 // kingbus runs a command line as it is.
@@ -368,30 +372,4 @@ func (u *undoer) behind() {
 	mistake := u.commit("DELETE FROM users WHERE id = 1")
 	u.refused(slices.Concat([]string{mistake, "--restore-cascades", "--server", u.source.Addr()}, u.login,
 		[]string{"--archive", "file://" + stale}, u.archive[2:]), "the archive stays behind the source")
-}
-
-// TestLoggedCascades: MySQL 9.7 logs its cascades, so the flag needs no backup. But a replay of its REPLACE
-// loses the children.
-func TestLoggedCascades(t *testing.T) {
-	rig.Declare(t)
-	t.Parallel()
-	u := newUndoer(t, string(mysqltest.MySQL97))
-	u.execute(u.app, shop)
-	want := u.dump("shop", shopTables...)
-	u.restore(u.commit("DELETE FROM users WHERE id = 5"))
-	u.undone(want)
-
-	u.execute(u.app, `CREATE TABLE p (id INT PRIMARY KEY, v INT); INSERT INTO p VALUES (1, 1), (2, 2);
-		CREATE TABLE c (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES p (id) ON DELETE CASCADE);
-		CREATE TABLE g (c INT, FOREIGN KEY (c) REFERENCES c (id) ON DELETE SET NULL); INSERT INTO c VALUES (1, 1)`)
-	made := u.create(u.source)
-	u.execute(u.app, `BEGIN; DELETE FROM p WHERE id = 2; INSERT INTO p VALUES (2, 3); COMMIT;
-		REPLACE INTO p VALUES (3, 3); REPLACE INTO g VALUES (1)`)
-	replace := u.commit("REPLACE INTO p VALUES (1, 9)")
-	u.awaitArchive()
-	doubts := u.site.restore(made, "--to", "latest", "--despite", "replace").Doubts
-	if len(doubts) != 1 || doubts[0].Kind != "replace" || !slices.Equal(doubts[0].GTIDs, []string{replace}) {
-		t.Fatalf("the doubts are %v", doubts)
-	}
-	rig.Wants(t, doubts[0].Text, "`shop`.`c`, `shop`.`g` may lack")
 }

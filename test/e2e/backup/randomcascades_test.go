@@ -206,9 +206,14 @@ type webKey struct {
 	columns        []string
 }
 
-const families, familySize = 6, 100_000
+const familySize = 100_000
 
-func (w *web) twins() []string { return []string{w.name, w.name + "_twin"} }
+func (w *web) twins() []string {
+	if w.logged {
+		return []string{w.name}
+	}
+	return []string{w.name, w.name + "_twin"}
+}
 
 func (w *web) names() []string {
 	names := []string{"audit"}
@@ -235,7 +240,11 @@ func (u *undoer) newWeb(number int, codes codeType) *web {
 		if !t.keyless {
 			parts = append(parts, "PRIMARY KEY (id)", "UNIQUE (code)", "UNIQUE (code, id)")
 		}
-		for k := range min(i, 1) + u.random.IntN(3) {
+		keys := min(i, 1) + u.random.IntN(3)
+		if t.keyless && u.logged { // no applier can update a row without a key twice in one event
+			keys = 1
+		}
+		for k := range keys {
 			parent := u.random.IntN(parents)
 			if k == 0 && i > 0 {
 				parent = u.random.IntN(i)
@@ -257,7 +266,7 @@ func (u *undoer) newWeb(number int, codes codeType) *web {
 	}
 	w.log = ddl
 	u.execute(u.app, "BEGIN")
-	for family := range families {
+	for family := range u.families {
 		for i := range 4 * len(w.tables) {
 			w.both(w.insert(w.tables[i%len(w.tables)], family))
 		}
@@ -309,7 +318,7 @@ func (w *web) try(database, sql string) bool {
 
 func (w *web) both(sql string) {
 	w.log = append(w.log, sql)
-	if w.try(w.name, sql) != w.try(w.name+"_twin", sql) {
+	if accepted := w.try(w.name, sql); !w.logged && accepted != w.try(w.name+"_twin", sql) {
 		w.Fatalf("the twins of %s differ at the end of:\n%s", w.name, strings.Join(w.log, ";\n"))
 	}
 }
@@ -348,6 +357,9 @@ func (w *web) insert(t webTable, family int) string {
 
 func (w *web) relink(t webTable, family int) string {
 	keys := slices.DeleteFunc(slices.Clone(t.keys), func(webKey) bool { return w.random.IntN(2) == 0 })
+	if w.logged && w.inCycle(t.name) { // MySQL 9.7.4 logs the deletion of a row twice if its own cascade reaches it
+		keys = nil
+	}
 	return "UPDATE " + t.name + " SET " + strings.Join(append(w.refer(keys, family), "n = n + 1"), ", ") +
 		" WHERE " + w.some(family)
 }
@@ -383,7 +395,7 @@ func (w *web) statement(family int) string {
 
 // free returns a family without a mistake, or -1.
 func (w *web) free() int {
-	for _, family := range w.random.Perm(families) {
+	for _, family := range w.random.Perm(w.families) {
 		if !slices.Contains(w.hit, family) {
 			return family
 		}

@@ -8,10 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"kingbus/internal/health"
 	rows "kingbus/internal/mysql/compare"
 	"kingbus/internal/mysql/lexer"
-	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
 	"kingbus/test/kit/wait"
@@ -226,26 +224,13 @@ func doubts(t *testing.T, s *site) {
 	rig.Execute(t, s.source, "SET GLOBAL max_allowed_packet = DEFAULT")
 }
 
-// replaceParent: MySQL 9.7 keeps the children when REPLACE writes a parent with the same key, but its replica deletes
-// them. Other servers must be equal afterwards.
+// replaceParent: MySQL 9.7 keeps the children when REPLACE writes a parent with the same key, and other servers delete
+// them. The replica must do the same as its source.
 func replaceParent(t *testing.T, s *site) {
 	s.write(t, "CREATE TABLE d.p (id INT PRIMARY KEY, v INT); INSERT INTO d.p VALUES (1, 1), (2, 2); "+
 		"CREATE TABLE d.c (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES d.p (id) ON DELETE CASCADE); "+
 		"INSERT INTO d.c VALUES (1, 1), (2, 1), (3, 2); REPLACE INTO d.p VALUES (1, 9)")
-	difference, err := mysqltest.CompareTables(t.Context(), s.source, s.replica)
-	must(t, err)
-	if difference == "" {
-		t.Logf("%s does not have the bug", s.source.Server.Version)
-		s.compare(t, 0, "r1")
-		return
-	}
-	if text := s.stored(t, health.SuspectTables, true); !strings.Contains(text, "wrong rows in d.c, because") {
-		t.Errorf("got %s", text)
-	}
-	if out, err := s.node.Run("source", "switch", "r1"); err == nil || !strings.Contains(fmt.Sprint(out, err), "d.c") {
-		t.Fatalf("the switchover: %v\n%s", err, out)
-	}
-	t.Log(s.compare(t, 4, "r1").want(t, 4, "d.c: 2 rows", "id=1: only db1 has this row", "id=2: only db1").text)
+	s.compare(t, 0, "r1")
 }
 
 // replicaAhead lets the replica show a commit that still waits for its acknowledgement at the source.

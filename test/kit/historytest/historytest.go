@@ -12,6 +12,7 @@ import (
 
 	"filippo.io/age"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/cluster"
@@ -54,9 +55,15 @@ func RunBubble(t *testing.T, name string, test func(*testing.T)) {
 // Empty returns the stream of a cluster of one node, in memory and without binlog.
 func Empty(t *testing.T) *stream.Stream {
 	t.Helper()
+	return EmptyAt(t, formats.Newest)
+}
+
+// EmptyAt is Empty for a cluster with a data format.
+func EmptyAt(t *testing.T, format uint16) *stream.Stream {
+	t.Helper()
+	peering := cluster.Peering{Heartbeat: 10 * time.Millisecond, MaxFormat: format}
 	s, err := stream.Open(stream.Config{
-		FS: memfs.New(1), Dir: "data",
-		Cluster: cluster.Config{SegmentBytes: 4 << 20, Peering: cluster.Peering{Heartbeat: 10 * time.Millisecond}},
+		FS: memfs.New(1), Dir: "data", Cluster: cluster.Config{SegmentBytes: 4 << 20, Peering: peering},
 	})
 	if err != nil {
 		t.Fatal(err)

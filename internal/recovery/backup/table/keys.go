@@ -3,7 +3,6 @@ package table
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/schema"
@@ -114,18 +113,8 @@ func (p *Plan) findOrphans(s session, k schema.ForeignKey) {
 	if s.err != nil {
 		return
 	}
-	var columns, equal []string
-	for i, name := range k.Columns {
-		columns = append(columns, "c."+lexer.QuoteName(name))
-		equal = append(equal, "p."+lexer.QuoteName(k.ParentColumns[i])+" = "+columns[i])
-	}
 	child, parent := k.Child(), k.Parent()
-	from := func(child, parent lexer.TableName) string {
-		return " FROM " + child.Quoted() + " c WHERE " + strings.Join(columns, " IS NOT NULL AND ") +
-			" IS NOT NULL AND NOT EXISTS (SELECT 1 FROM " + parent.Quoted() + " p WHERE " +
-			strings.Join(equal, " AND ") + ")"
-	}
-	orphans, ofCopies := from(child, parent), from(p.current(child), p.current(parent))
+	orphans, ofCopies := k.Orphans(child, parent), k.Orphans(p.current(child), p.current(parent))
 	p.onCopies = append(p.onCopies, orphans, ofCopies)
 	switch n := s.row("SELECT COUNT(*) AS n" + ofCopies)["n"]; {
 	case wire.IsCode(s.err, noTable):

@@ -58,7 +58,6 @@ func (j *journal) exec(ctx context.Context, sql string) (logged scan.Range, coun
 // read calls each with the rows events of a statement. They lack the flag that turns foreign keys off, because an
 // undo would not check their parents otherwise. Their checksums are those of the events with that flag.
 func (j *journal) read(ctx context.Context, logged scan.Range, each func(*scan.Event) error) error {
-	const flagsAt = binlog.HeaderSize + 6
 	in, err := scan.Open(ctx, j.files, logged.From)
 	if err != nil {
 		return err
@@ -74,7 +73,7 @@ func (j *journal) read(ctx context.Context, logged scan.Range, each func(*scan.E
 		case err == nil && e.Change != "":
 			plain := *e
 			plain.Data = slices.Clone(e.Data)
-			plain.Data[flagsAt] &^= rows.FlagNoForeignKeyChecks
+			plain.Data[rows.FlagsAt] &^= rows.FlagNoForeignKeyChecks
 			if err := each(&plain); err != nil {
 				return err
 			}

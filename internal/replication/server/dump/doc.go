@@ -10,6 +10,7 @@
 //	skipped  what the client does not get
 //	maria    which transactions a client gets that uses the GTIDs of MariaDB
 //	partial  the dump of an account with table grants, which package tablefilter changes
+//	unchecked, unpacking  the rows events whose cascades a server must not run again: see cascades.go
 //
 // Except for the server id, a dump sends the same bytes as MySQL's sql/rpl_binlog_sender.cc. Tests
 // compare it with real servers. For the binlog of a MariaDB it follows MariaDB's sql/sql_repl.cc:
@@ -23,5 +24,5 @@
 // are what MySQL itself generates for the wire (fake ROTATE, heartbeats) or changes there (created
 // and end_log_pos of a format description sent from the middle of a file). A replica without GTIDs
 // gets format descriptions with kingbus's own server id, so that IGNORE_SERVER_IDS works as it does
-// with the source.
+// with the source. Servers get the marked rows events of MySQL 9.7 with foreign key checks off.
 package dump

@@ -102,6 +102,9 @@ type Dump struct {
 	outcome  Outcome
 	scratch  []byte
 
+	unchecked unchecked
+	unpacking *unpacking // nil while the dump has no decoder
+
 	// header comes before each event: the status byte, and the header of each hook. headerEnds has
 	// the end of each of these.
 	header     []byte
@@ -287,6 +290,7 @@ func (d *Dump) send(ctx context.Context) error {
 		d.partial = newPartial(d)
 		defer d.partial.filter.Close()
 	}
+	defer d.endUnpacking()
 	if err := d.start(from); err != nil {
 		return err
 	}

@@ -111,7 +111,7 @@ func (d *Dump) observeSend(length, end uint64, of binlog.EventType) ([]byte, err
 	}
 	copy(o.head, d.header)
 	o.sending = hook.Sending{
-		At: binlog.Position{File: d.at.file, Pos: end}, Length: length,
+		At: binlog.Position{File: d.at.file, Pos: end}, Length: length, Ahead: d.at.ahead,
 		Stored: of != notInFile, Begins: of.IsGTID() || of == binlog.TypeMariaGTID,
 	}
 	for i, h := range o.by {

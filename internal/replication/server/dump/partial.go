@@ -101,7 +101,7 @@ func (p *partial) Begin(head []byte) error {
 // More implements tablefilter.Output.
 func (p *partial) More(piece []byte) error {
 	p.rest -= len(piece)
-	if _, err := p.d.client.Conn.Write(piece); err != nil || p.rest > 0 {
+	if err := p.d.writePiece(piece); err != nil || p.rest > 0 {
 		return err
 	}
 	return p.d.observeSent()

@@ -8,6 +8,7 @@ import (
 
 	"kingbus/internal/base/budget"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/rows"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
 )
@@ -36,6 +37,11 @@ type place struct {
 	// mode is the source's gtid_mode when the file was entered. If it is "", everything is sent: to
 	// programs, which may read all events, and after the mode has changed again.
 	mode string
+	// marks means that the client is a server, and that the file can have marked rows events: see cascades.go.
+	marks bool
+	// ahead is by how many bytes the position that the replica has counted is after the real one. Unpacked events
+	// have other lengths than their payload.
+	ahead int64
 }
 
 // skipped is what the client does not get, or not as it is.
@@ -44,6 +50,7 @@ type skipped struct {
 	abandoned   bool // inside a transaction that a later history has abandoned
 	event       bool // inside an event that this client must not get
 	replaced    bool // inside an event that dummy replaces
+	unpacked    bool // inside a payload whose events the client gets instead
 	dummy       binlog.MariaDummy
 	// owed is the end of the transactions skipped since the last event or heartbeat. The client has
 	// to be told. 0 if there are none.
@@ -149,7 +156,8 @@ func (d *Dump) wait(ctx context.Context, changed <-chan struct{}, timer *time.Ti
 		if d.req.period == 0 || time.Since(d.sentAt) < d.req.period {
 			continue
 		}
-		if err := d.heartbeat(d.at.pos); err != nil {
+		d.endUnpacking()
+		if err := d.tellPosition(d.at.pos); err != nil {
 			return err
 		}
 		if err := d.client.Conn.Flush(); err != nil {
@@ -240,25 +248,7 @@ func (d *Dump) event(data []byte) (int, error) {
 		n := min(d.at.rest, uint64(len(data)))
 		d.at.rest -= n
 		d.at.pos += n
-		if d.skip.transaction {
-			return int(n), d.skipped()
-		}
-		if d.skip.event && d.partial != nil {
-			return int(n), d.partial.explain(d.partial.filter.More(data[:n]))
-		}
-		if d.skip.event {
-			return int(n), nil
-		}
-		piece := data[:n]
-		if d.skip.replaced {
-			d.scratch = d.skip.dummy.Next(d.scratch[:0], len(piece))
-			piece = d.scratch
-		}
-		_, err := d.client.Conn.Write(piece)
-		if err == nil && d.at.rest == 0 {
-			err = d.observeSent()
-		}
-		return int(n), err
+		return int(n), d.more(data[:n])
 	}
 	var h binlog.Header
 	err := h.Parse(data)
@@ -283,7 +273,7 @@ func (d *Dump) event(data []byte) (int, error) {
 	if err := d.tellSkipped(); err != nil {
 		return 0, err
 	}
-	d.skip.event, d.skip.replaced = h.Flags&d.req.withoutFlags != 0, false
+	d.skip.event, d.skip.replaced, d.skip.unpacked = h.Flags&d.req.withoutFlags != 0, false, false
 	if d.partial != nil && !d.skip.event {
 		pass, err := d.partial.event(h, ev)
 		if err != nil {
@@ -300,11 +290,38 @@ func (d *Dump) event(data []byte) (int, error) {
 	if d.skip.event {
 		return int(n), nil
 	}
-	if h.Type == binlog.TypeRotate {
+	switch {
+	case h.Type == binlog.TypeRotate:
 		d.at.next, _ = binlog.ParseRotate(ev, d.at.checksum) // an invalid event moves no client
+		d.at.ahead = 0
+	case h.Type == binlog.TypeTransactionPayload && d.at.marks:
+		if d.skip.unpacked, err = d.unpack(h, ev); err != nil || d.skip.unpacked {
+			return int(n), err
+		}
 	}
 	d.progress.Timestamp = h.Timestamp
 	return int(n), d.write(uint64(h.Length), ev, d.at.last.Pos, h.Type)
+}
+
+// more sends or skips a further piece of an event.
+func (d *Dump) more(piece []byte) error {
+	switch {
+	case d.skip.transaction:
+		return d.skipped()
+	case d.skip.event && d.partial != nil:
+		return d.partial.explain(d.partial.filter.More(piece))
+	case d.skip.event:
+		return nil
+	case d.skip.unpacked:
+		return d.unpacking.unpacker.More(piece)
+	case d.skip.replaced:
+		d.scratch = d.skip.dummy.Next(d.scratch[:0], len(piece))
+		piece = d.scratch
+	}
+	if err := d.writePiece(piece); err != nil || d.at.rest > 0 {
+		return err
+	}
+	return d.observeSent()
 }
 
 // maria returns what the client gets for an event of MariaDB, or for the first part of one. nil
@@ -410,56 +427,6 @@ func (d *Dump) checkMode(h *binlog.Header) error {
 	)
 }
 
-// skipped records that the replica must be told where a skipped event ends. It is told before the
-// next event, at the end of the binlog, or now if the last heartbeat is a period ago.
-func (d *Dump) skipped() error {
-	d.skip.owed = d.at.pos
-	if d.at.rest == 0 && d.req.period > 0 && time.Since(d.sentAt) >= d.req.period {
-		if err := d.tellSkipped(); err != nil {
-			return err
-		}
-		return d.client.Conn.Flush()
-	}
-	return nil
-}
-
-func (d *Dump) tellSkipped() error {
-	if d.skip.owed == 0 {
-		return nil
-	}
-	at := d.skip.owed
-	d.skip.owed = 0
-	return d.heartbeat(at)
-}
-
-// heartbeat tells the client up to which position the binlog was read.
-func (d *Dump) heartbeat(pos uint64) error {
-	d.sentAt = time.Now()
-	hb := binlog.Heartbeat{Name: d.at.file, Position: pos}
-	// The next file can come long after the ROTATE, if the source or the leader fails between them. A replica
-	// is in that file already, and stops for good at a heartbeat with another name.
-	if next := d.at.next; next.Name != "" {
-		hb = binlog.Heartbeat{Name: next.Name, Position: next.Position}
-	} else if d.partial != nil {
-		var err error
-		if hb.Position, err = d.partial.heartbeatAt(pos); err != nil {
-			return err
-		}
-	}
-	switch {
-	case d.req.heartbeatV2 && d.at.types >= int(binlog.TypeHeartbeatV2):
-		d.scratch = binlog.AppendHeartbeatV2(d.scratch[:0], d.serverID, hb, d.at.checksum)
-	case d.req.capability > 0:
-		d.scratch = binlog.AppendMariaHeartbeat(d.scratch[:0], d.serverID, hb, d.at.checksum)
-	default:
-		var ok bool
-		if d.scratch, ok = binlog.AppendHeartbeat(d.scratch[:0], d.serverID, hb, d.at.checksum); !ok {
-			return nil // beyond 4 GiB, the old format would contain a position before the replica's
-		}
-	}
-	return d.write(uint64(len(d.scratch)), d.scratch, pos, notInFile)
-}
-
 // notInFile is the type that write uses for events that are in no file. No event in a file has this
 // type.
 const notInFile binlog.EventType = 0
@@ -477,7 +444,12 @@ func (d *Dump) write(length uint64, ev []byte, end uint64, of binlog.EventType) 
 	if _, err := d.client.Conn.Write(head); err != nil {
 		return err
 	}
-	if _, err := d.client.Conn.Write(ev); err != nil {
+	if d.at.marks && rows.RepeatsCascades(ev) {
+		err = d.beginUnchecked(length, ev)
+	} else {
+		_, err = d.client.Conn.Write(ev)
+	}
+	if err != nil {
 		return err
 	}
 	d.wrote, d.wroteTo = true, end

@@ -114,6 +114,7 @@ func sinkSender(r Request) *Dump {
 // TestSenderAllocates: sending an event allocates nothing.
 func TestSenderAllocates(t *testing.T) {
 	c := madeChunk(t, 100, 300)
+	c.Data = withFlags(c.Data, marked, binlog.ChecksumCRC32)
 	have := mustSet(t, sourceUUID+":1-50") // with one heartbeat in between
 	for name, req := range map[string]Request{
 		"position": {ServerID: 1},
@@ -121,6 +122,7 @@ func TestSenderAllocates(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := sinkSender(req)
+			d.at.marks = req.GTID
 			got := testing.AllocsPerRun(20, func() {
 				d.at.pos = c.Pos
 				if err := d.chunk(c); err != nil {
@@ -135,14 +137,20 @@ func TestSenderAllocates(t *testing.T) {
 }
 
 func BenchmarkSender(b *testing.B) {
-	c := madeChunk(b, 300, 300)
-	d := sinkSender(Request{ServerID: 1, GTID: true})
-	b.SetBytes(int64(len(c.Data)))
-	for b.Loop() {
-		d.at.pos = c.Pos
-		if err := d.chunk(c); err != nil {
-			b.Fatal(err)
-		}
+	for name, flags := range map[string]byte{"plain": 0, "marked": marked} {
+		b.Run(name, func(b *testing.B) {
+			c := madeChunk(b, 300, 300)
+			c.Data = withFlags(c.Data, flags, binlog.ChecksumCRC32)
+			d := sinkSender(Request{ServerID: 1, GTID: true})
+			d.at.marks = true
+			b.SetBytes(int64(len(c.Data)))
+			for b.Loop() {
+				d.at.pos = c.Pos
+				if err := d.chunk(c); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
 	}
 }
 

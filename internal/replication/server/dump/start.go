@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/mysql/rows"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
 )
@@ -120,6 +121,7 @@ func (d *Dump) rotate(at binlog.Position, timestamp uint32) error {
 	if d.partial != nil {
 		d.partial.counted = 0
 	}
+	d.at.ahead = 0
 	h := binlog.Header{Timestamp: timestamp, ServerID: d.serverID, Flags: binlog.FlagArtificial}
 	d.scratch = binlog.AppendRotate(d.scratch[:0], h, binlog.Rotate{Position: at.Pos, Name: at.File}, d.at.checksum)
 	return d.write(uint64(len(d.scratch)), d.scratch, at.Pos, notInFile)
@@ -139,6 +141,7 @@ func (d *Dump) format(ev []byte, partial bool) error {
 		return fatal("Replica can not handle replication events with the checksum that source is configured to log")
 	}
 	d.at.checksum, d.at.types = f.Checksum, f.Types()
+	d.at.marks = d.req.isServer && rows.LogsCascades(f.Server())
 	if d.partial != nil {
 		d.partial.format(f)
 	}
