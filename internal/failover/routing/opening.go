@@ -39,7 +39,7 @@ func Unanswered(ctx context.Context, failure error) (wait bool, err error) {
 	switch {
 	case fleet.Refused(failure): // nothing listens
 		return false, failure
-	case ctx.Err() != nil, interrupted(failure), timedOut:
+	case ctx.Err() != nil, wire.Interrupted(failure), timedOut:
 		return true, failure
 	}
 	return false, nil

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"net"
 	"sync/atomic"
 	"time"
 
@@ -254,7 +252,7 @@ func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
 		return s, nil
 	}
 	p.forget()
-	if ctx.Err() != nil || interrupted(err) {
+	if ctx.Err() != nil || wire.Interrupted(err) {
 		return s, err
 	}
 	if p.refused.IsZero() {
@@ -263,17 +261,6 @@ func (p *prover) sample(ctx context.Context, held bool) (s sample, err error) {
 	}
 	p.refused, p.refusal = time.Now(), err.Error()
 	return s, errNoSession
-}
-
-// interrupted reports whether an error may come from the network, or from a shutdown.
-func interrupted(err error) bool {
-	const erConnectionKilled = 1927 // MariaDB
-	var network *net.OpError
-	if errors.As(err, &network) {
-		return network.Op != "remote error" // a TLS alert, with which the source refuses this node
-	}
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		wire.IsCode(err, wire.ErServerShutdown, wire.ErQueryInterrupted, erConnectionKilled)
 }
 
 func (p *prover) login(ctx context.Context) (err error) {

@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"net/http/httptest"
 	"testing"
+
+	"kingbus/internal/mysql/wire"
 )
 
 // TestProverTLSAlert: a TLS alert is a refusal, as for an expired certificate of the node. It must not stop the
@@ -14,7 +16,7 @@ func TestProverTLSAlert(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	_, err := tls.Dial("tcp", server.Listener.Addr().String(), &tls.Config{MaxVersion: tls.VersionTLS12})
-	if err == nil || interrupted(err) {
+	if err == nil || wire.Interrupted(err) {
 		t.Errorf("this does not count as a refusal: %v", err)
 	}
 }

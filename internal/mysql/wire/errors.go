@@ -1,9 +1,12 @@
 package wire
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"slices"
 	"strings"
 )
@@ -109,6 +112,17 @@ func Alive(err error) bool {
 	var certificate *tls.CertificateVerificationError
 	return errors.As(err, &refusal) && refusal.Code != ErServerShutdown || errors.As(err, &certificate) ||
 		errors.Is(err, ErrUntrusted)
+}
+
+// Interrupted reports whether an error may come from the network, or from a shutdown. It is then no refusal of this
+// client, and may soon end.
+func Interrupted(err error) bool {
+	const erConnectionKilled = 1927 // MariaDB
+	if network, ok := errors.AsType[*net.OpError](err); ok {
+		return network.Op != "remote error" // a TLS alert, with which the server refuses this client
+	}
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		IsCode(err, ErServerShutdown, ErQueryInterrupted, erConnectionKilled)
 }
 
 // LoginDenied reports whether an error of a login can mean a wrong password or an unknown account. For an unknown

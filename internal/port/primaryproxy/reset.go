@@ -3,8 +3,6 @@ package primaryproxy
 import (
 	"context"
 	"errors"
-	"io"
-	"net"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -124,15 +122,12 @@ func (l *logins) warnOfRefusal(err error) {
 
 // passing returns the reason for clients if the error of a login would be theirs too, and may soon end.
 func passing(err error) Reason {
-	var network *net.OpError
 	switch {
 	case wire.IsCode(err, wire.ErConCount):
 		return SourceFull
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return ""
-	case errors.As(err, &network) && network.Op != "remote error", // that would be a TLS alert
-		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled),
-		errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), wire.IsCode(err, wire.ErServerShutdown):
+	case wire.Interrupted(err), errors.Is(err, context.Canceled):
 		return SourceUnreachable
 	}
 	return ""
