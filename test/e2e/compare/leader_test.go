@@ -23,8 +23,9 @@ func leaderCompares(t *testing.T, s *site) {
 	s.ask(t, "server", "rotate-password", "--account", health.BackupUser, "--backup-password-file", file, "--yes",
 		"--user=dba", "--password-file", s.password)
 
+	// The rows fit into one page. MySQL numbers those of several pages in parallel, and so differently on each server.
 	s.write(t, "CREATE TABLE d.equal (v INT); CREATE TABLE d.wrong (v INT); "+
-		"INSERT INTO d.equal SELECT n FROM "+numbers(1000)+"; INSERT INTO d.wrong SELECT * FROM d.equal; "+
+		"INSERT INTO d.equal SELECT n FROM "+numbers(100)+"; INSERT INTO d.wrong SELECT * FROM d.equal; "+
 		"CREATE TABLE d.old (v INT) ENGINE = MyISAM; INSERT INTO d.old VALUES (1)")
 	s.plant(t, "UPDATE d.wrong SET v = -v")
 	const loaded = "CREATE TABLE d.loaded (id INT PRIMARY KEY)"

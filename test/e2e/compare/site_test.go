@@ -51,8 +51,11 @@ func TestCompare(t *testing.T) {
 				{"doubts", doubts}, {"replace", replaceParent}, {"ahead", replicaAhead}, {"stops", stops},
 				{"cascade", cascadedHistory}, {"swap", swappedNames}, {"unfound", unfoundKey}, {"repair", repairTable},
 				{"objects", missingObjects}, {"numbered", numberedRows}, {"leader", leaderCompares},
-				{"roles", changedRoles},
+				{"migrations", migrations}, {"roles", changedRoles},
 			} {
+				if c.name == "migrations" && need.More(t, true, false) { // it repeats "leader" with five tools
+					continue
+				}
 				t.Run(c.name, func(t *testing.T) {
 					s.write(t, "DROP DATABASE IF EXISTS d; CREATE DATABASE d")
 					c.run(t, s)
