@@ -258,6 +258,7 @@ func (j *job) news(res compare.Result) roster.Outcome {
 	return roster.Outcome{
 		ComparedTables: roster.TablesOf(res, j.source.UUID, j.replica.UUID),
 		Before:         []roster.Compared{j.roster.Compared(j.source), j.roster.Compared(j.replica)},
+		Accepted:       j.accepted,
 	}
 }
 

@@ -36,6 +36,8 @@ type site struct {
 	verdicts map[string]compare.Table
 	tables   string
 	ahead    time.Duration
+	// meanwhile runs after the next comparison has reported its verdicts, and before it ends.
+	meanwhile func()
 }
 
 func newSite(t *testing.T) *site {
@@ -70,6 +72,7 @@ func (s *site) compare(want string) {
 	s.Helper()
 	now, at := s.store.Now(), time.Now().Add(s.ahead)
 	j := &job{roster: now, source: s.source, replica: s.replica, tasks: tasksOf(now, s.source, s.replica, at).first()}
+	j.rules = rulesOf(now, s.source, s.replica, s.channel)
 	var all []lexer.TableName
 	for name := range strings.FieldsSeq(s.tables) {
 		all = append(all, lexer.TableName{Schema: "d", Table: name})
@@ -81,7 +84,7 @@ func (s *site) compare(want string) {
 		if n.Table == "m" {
 			c.Engines = append(c.Engines, "MyISAM")
 		}
-		if why := rulesOf(now, s.source, s.replica, s.channel).Skip(c); why != "" {
+		if why := j.Skip(c); why != "" {
 			res.Skipped = append(res.Skipped, compare.Skipped{TableName: n, Reason: why})
 			continue
 		}
@@ -97,6 +100,11 @@ func (s *site) compare(want string) {
 	}
 	j.tasks.note(res)
 	o := j.news(res)
+	if s.meanwhile != nil {
+		s.must(s.store.NoteOutcome(s.Context(), o))
+		s.meanwhile()
+		o.Equal, o.Different, s.meanwhile = nil, nil, nil
+	}
 	for _, t := range j.tasks {
 		o.Work = append(o.Work, t.conclude(res, at))
 	}
@@ -160,6 +168,17 @@ func TestAcceptedDifference(t *testing.T) {
 	if len(s.differences()) != 1 {
 		t.Errorf("got %v", s.differences())
 	}
+}
+
+// TestAcceptedMeanwhile: the alert comes at the first difference, so an operator can accept it before the end.
+func TestAcceptedMeanwhile(t *testing.T) {
+	s := newSite(t)
+	s.verdicts["a"] = compare.Table{Verdict: compare.Different}
+	s.suspect(distrust.OwnValues, named("d.a", "d.b"))
+	s.meanwhile = func() { s.must(s.store.Accept(t.Context(), s.differences())) }
+	s.compare("a b")
+	s.compare("")
+	s.want(none)
 }
 
 func TestSkippedTables(t *testing.T) {

@@ -150,6 +150,8 @@ type Outcome struct {
 	ComparedTables
 	// Before is what the cluster had about the two servers when the comparison began.
 	Before []Compared
+	// Accepted is the result of AcceptedTables at that time.
+	Accepted distrust.Scope
 	// Work has the records for which it runs.
 	Work []Work
 	// Counts is set at the end, and is about the whole comparison.
@@ -192,8 +194,13 @@ func (s *Store) NoteOutcome(ctx context.Context, o Outcome) error {
 			}
 			return t
 		})
+		accepted := r.AcceptedTables(o.Source, o.Replica)
+		acceptedSince := accepted.More != o.Accepted.More || !slices.Equal(accepted.Tables, o.Accepted.Tables)
 		r.changeSettling(values, func(s *settling) {
 			for _, w := range o.Work {
+				if acceptedSince { // the leader needs another look, as in acceptTables
+					w.Attempt = Attempt{Finished: w.Attempt.Finished}
+				}
 				other := o.Source
 				if w.Record.IsOf(o.Source) {
 					other = o.Replica
