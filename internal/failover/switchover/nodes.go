@@ -36,6 +36,8 @@ type steered struct {
 	// failed is the time of the last error.
 	failed time.Time
 	ca     caState
+	// stopped means that the last look at a MariaDB has not found it replicating.
+	stopped bool
 }
 
 // without returns the nodes that a second list lacks.
@@ -113,10 +115,15 @@ func (u *upkeep) formerNodes(ctx context.Context, present []mysqlctl.Node) (form
 // moveMaria connects a MariaDB that receives nothing to the next node.
 func (u *upkeep) moveMaria(ctx context.Context, s mysqlctl.Server, last *steered) error {
 	l := u.fleet.Polling().Look(ctx, s, instance.Role|instance.GTIDs|instance.Channels)
+	started := last.stopped
+	last.stopped = l.Err() != nil || !l.Read().Replicating
 	if l.Err() != nil {
 		return l.Err()
 	}
 	lost := !l.Read().Channel.Connected() && l.Read().Channel["Last_IO_Error"] != ""
+	if started && !last.stopped && !lost {
+		last.at = time.Now() // it lacks old transactions, but a move would only cut off its first login, and a rejoin
+	}
 	starved := u.fleet.Lag.Starved(l, time.Now())
 	to, other := mysqlctl.NextNode(l.Read().Channel, u.fleet.Host.Nodes())
 	pause := fleet.StarvedAfter + mysqlctl.LookupTime(l.Read().Channel)
