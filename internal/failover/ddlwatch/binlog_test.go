@@ -182,6 +182,13 @@ func TestSuspectTables(t *testing.T) {
 		"SELECT f()":                                   "more",
 		"REPLACE INTO percona.checksums SELECT * FROM t; UPDATE mysql.beat SET v = SYSDATE()": "",
 
+		"UPDATE s SET v = UUID(); INSERT INTO t SELECT * FROM `s`; TRUNCATE s":                "d.t",
+		"UPDATE s SET v = UUID(); UPDATE t JOIN s USING (id) SET t.v = s.v; DROP TABLE s":     "d.t",
+		"CREATE TABLE s SELECT UUID(); CREATE TABLE t SELECT * FROM s; DROP TABLE s":          "d.t",
+		"UPDATE s SET v = UUID(); TRUNCATE s; INSERT INTO t SELECT * FROM s":                  "",
+		"UPDATE s SET v = UUID(); INSERT INTO t SELECT 's' FROM u; DROP TABLE s":              "",
+		"UPDATE s SET v = UUID(); REPLACE INTO percona.checksums SELECT * FROM s; TRUNCATE s": "",
+
 		"REPLACE p":                      "d.c d.g",
 		"REPLACE c; RENAME TABLE g TO h": "d.h",
 		"REPLACE g; IMPORT p; ROWS p":    "",

@@ -34,6 +34,7 @@ type Follower struct {
 
 	suspects Suspects
 	empty    emptyTables
+	varied   variedTables
 	// numbered has the tables with rows whose AUTO_INCREMENT column was defined again.
 	numbered []numbering
 	// rekeyed has the folded names of the tables that may have other keys than before the first event.
@@ -168,7 +169,11 @@ func (f *Follower) hides(e Effect) bool {
 // write takes a change of rows in statement format. why is the result of unrepeatable.
 func (f *Follower) write(tx *Transaction, s *Statement, e Effect, why string) {
 	f.empty.names = nil // its triggers, views and functions can fill any table
+	if why == "" {
+		why = f.varied.readBy(s, e)
+	}
 	if why != "" {
+		f.varied.add(e.Tables)
 		x := SuspectOf(tx, why, e.Tables...)
 		x.More, x.Recurs = e.Unknown, true
 		f.suspects.Add(x)
@@ -215,7 +220,11 @@ func (f *Follower) define(tx *Transaction, s *Statement, e Effect, why string) {
 	keys := s.keyChange()
 	imports, _ := s.UsesFiles()
 	wasEmpty := keys.alters && !imports && !e.Unknown && len(e.Tables) > 0 && f.empty.has(e.Tables[0])
-	if contents := s.Contents(); e.Unknown || contents.Unknown || contents.Query {
+	contents := s.Contents()
+	if contents.Query && why == "" {
+		why = f.varied.readBy(s, e)
+	}
+	if e.Unknown || contents.Unknown || contents.Query {
 		f.empty.names = nil
 	} else {
 		f.empty.follow(s, e, imports)
@@ -228,6 +237,9 @@ func (f *Follower) define(tx *Transaction, s *Statement, e Effect, why string) {
 		f.number(tx, e.Tables[0], keys)
 	}
 	f.move(e, keys)
+	if why != "" && contents.Query {
+		f.varied.add(e.Tables)
+	}
 	if why != "" && !wasEmpty {
 		x := SuspectOf(tx, why, e.Tables...)
 		x.More = e.Unknown
@@ -294,6 +306,7 @@ func (f *Follower) move(e Effect, keys keyChange) {
 		return
 	}
 	f.suspects.Move(e)
+	f.varied = e.After(f.varied)
 	for i, c := range f.changes { // such a question outlasts its table, because it can concern others
 		f.changes[i].Tables = e.After(c.Tables)
 	}
