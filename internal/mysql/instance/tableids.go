@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -17,6 +18,18 @@ import (
 
 // TableIDs returns a sum of the ids of each InnoDB table's partitions. It needs PROCESS.
 func TableIDs(ctx context.Context, q Querier, maria bool) (map[lexer.TableName]uint64, error) {
+	return joinedIDs(ctx, q, maria, func(sum, id uint64) uint64 { return sum + id })
+}
+
+// oldestID joins the ids of partitions so that a further partition changes nothing. MariaDB adds those for the history
+// of a system-versioned table by itself, without DDL in the binlog.
+func oldestID(oldest, id uint64) uint64 { return min(cmp.Or(oldest, id), id) }
+
+// joinedIDs returns one number for each InnoDB table. join gets the number so far, which begins with 0, and the id of a
+// partition.
+func joinedIDs(
+	ctx context.Context, q Querier, maria bool, join func(soFar, id uint64) uint64,
+) (map[lexer.TableName]uint64, error) {
 	sql := "SELECT /*+ MAX_EXECUTION_TIME(50000) */ name, table_id FROM information_schema.innodb_tables"
 	if maria {
 		sql = "SET STATEMENT max_statement_time = 50 FOR " +
@@ -32,7 +45,8 @@ func TableIDs(ctx context.Context, q Querier, maria bool) (map[lexer.TableName]u
 			return nil, errors.New("the list of InnoDB's tables does not have two columns")
 		}
 		id, _ := strconv.ParseUint(string(row[1]), 10, 64) // 0 is no id
-		ids[innodbName(string(row[0]))] += id
+		name := innodbName(string(row[0]))
+		ids[name] = join(ids[name], id)
 	}
 	return ids, nil
 }
@@ -55,9 +69,10 @@ func innodbName(file string) lexer.TableName {
 	return lexer.TableName{Schema: decode(schema), Table: decode(name)}
 }
 
-// UserTableIDs is TableIDs without the server's own tables, and without those of online schema changes.
+// UserTableIDs returns the id of each InnoDB table, or of its oldest partition. It leaves out the server's own tables,
+// and those of online schema changes.
 func UserTableIDs(ctx context.Context, c Conn) (map[lexer.TableName]uint64, error) {
-	all, err := TableIDs(ctx, c, c.MariaDB())
+	all, err := joinedIDs(ctx, c, c.MariaDB(), oldestID)
 	if err != nil {
 		return nil, err
 	}

@@ -1,9 +1,12 @@
 package instance
 
 import (
+	"context"
+	"strings"
 	"testing"
 
 	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/mysql/wire"
 )
 
 func TestInnoDBName(t *testing.T) {
@@ -14,6 +17,32 @@ func TestInnoDBName(t *testing.T) {
 	} {
 		if got := innodbName(file); got != want {
 			t.Errorf("%s: got %s, want %s", file, got, want)
+		}
+	}
+}
+
+// partitioned is a server whose table d.t has partitions with these ids.
+type partitioned []string
+
+func (partitioned) MariaDB() bool { return true }
+
+func (p partitioned) Query(_ context.Context, sql string) (*wire.Result, error) {
+	if !strings.Contains(sql, "table_id") {
+		return &wire.Result{Rows: [][][]byte{{[]byte("d"), []byte("t")}}}, nil
+	}
+	var res wire.Result
+	for _, id := range p {
+		res.Rows = append(res.Rows, [][]byte{[]byte("d/t#P#p" + id), []byte(id)})
+	}
+	return &res, nil
+}
+
+// TestUserTableIDs: a partition that MariaDB adds by itself must not look like a load.
+func TestUserTableIDs(t *testing.T) {
+	for want, server := range map[uint64]partitioned{7: {"8", "7"}, 5: {"5", "90", "6"}} {
+		ids, err := UserTableIDs(t.Context(), server)
+		if got := ids[lexer.TableName{Schema: "d", Table: "t"}]; err != nil || got != want {
+			t.Errorf("%v: got %d, want %d: %v", server, got, want, err)
 		}
 	}
 }
