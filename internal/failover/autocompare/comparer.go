@@ -30,6 +30,7 @@ import (
 	"kingbus/internal/mysql/compare"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/password"
 	"kingbus/internal/settings/variable"
@@ -288,10 +289,18 @@ func (l *leader) conclude(ctx context.Context, j *job, err error) {
 	}
 	if r.pause == 0 {
 		l.Log.Warn("cannot compare suspect tables", "server", j.replica.Name, "error", err, "next_step",
-			"if the password of "+j.login.User+" has changed, run `kingbus server prepare` with --backup-password-file")
+			nextStep(err, j.login.User))
 	}
 	r.pause = min(max(firstFailure, 2*r.pause), longestFailure)
 	r.next, r.blocked = time.Now().Add(r.pause), true
 	l.show(Progress{Server: j.replica.Name, Text: "failed, and will be tried again: " + err.Error()})
 	_ = j.endRepeated(ctx, distrust.AllTables) // otherwise, tidy ends them
+}
+
+// nextStep returns the advice for a comparison that has failed.
+func nextStep(err error, user string) string {
+	if wire.LoginDenied(err) {
+		return "if the password of " + user + " has changed, run `kingbus server prepare` with --backup-password-file"
+	}
+	return "none, unless `kingbus status` keeps showing this failure"
 }

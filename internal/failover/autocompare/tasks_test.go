@@ -2,6 +2,7 @@ package autocompare
 
 import (
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"kingbus/internal/mysql/compare"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
+	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/password"
 	"kingbus/test/kit/formattest"
@@ -179,6 +181,16 @@ func TestAcceptedMeanwhile(t *testing.T) {
 	s.compare("a b")
 	s.compare("")
 	s.want(none)
+}
+
+// TestNextStep: a source that has crashed is no reason to look at the password.
+func TestNextStep(t *testing.T) {
+	denied := fmt.Errorf("r1: %w", &wire.Error{Code: wire.ErAccessDenied})
+	for err, want := range map[error]bool{denied: true, io.EOF: false} {
+		if got := nextStep(err, "b"); strings.Contains(got, "password") != want {
+			t.Errorf("%v: got %q", err, got)
+		}
+	}
 }
 
 func TestSkippedTables(t *testing.T) {
