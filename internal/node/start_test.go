@@ -26,8 +26,8 @@ const startOrder = "" +
 	"leader, report about the CA, emergency, look-ups, reads, server, slots, report about the archive, archive, " +
 	"standby session, watch of new links, source, replication of the source, watch of the connection to the " +
 	"source, watch of tablespaces and plugins, record of late transactions, check of forwarded reads, switchover, " +
-	"automatic rejoin, watch of the managed servers, syncs of the source, watch of DDL, list of events, " +
-	"marker of the port, primary, watch of the primary, " +
+	"automatic rejoin, watch of the managed servers, syncs of the source, watch of DDL, " +
+	"comparison of suspect tables, list of events, marker of the port, primary, watch of the primary, " +
 	"end of orphaned sessions, list of forwarded sessions, end of dead connections, look at a refused source, " +
 	"readiness of the port, watch for events, logins for the next leader, leader placement, " +
 	"report of forwarded connections, admin, notifications, certificates, leadership"
