@@ -354,7 +354,7 @@ func failoverReports() []Record {
 			"how a node has seen the source end, and which server the leader would promote",
 		},
 		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},
-		{Report, "comparing", LeaderCompares, nil, "how far the leader has compared the suspect tables of each replica"},
+		{Report, "comparing", LeaderCompares, nil, "how far the leader has compared the suspect tables of a replica"},
 		{Report, "hang", 9, nil, "how long a voter has seen a commit hang in the source"},
 		{
 			Report, "backlog", 7, map[string]uint16{"scan": 9},

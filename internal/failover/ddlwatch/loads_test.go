@@ -8,8 +8,8 @@ import (
 
 // TestLoadedTables: only a new id that the binlog does not explain counts.
 func TestLoadedTables(t *testing.T) {
-	name := lexer.TableName{Schema: "d", Table: "T"}
-	before, now := tableIDs{name: 1, {Schema: "d", Table: "same"}: 2}, tableIDs{name: 3, {Schema: "d", Table: "same"}: 2}
+	name, same := lexer.TableName{Schema: "d", Table: "T"}, lexer.TableName{Schema: "d", Table: "same"}
+	before, now := tableIDs{name: 1, same: 2}, tableIDs{name: 3, same: 2}
 	for statements, want := range map[string]int{
 		"CREATE TABLE d.other (id INT); ROWS T":         1,
 		"INSERT INTO d.T VALUES (1); ANALYZE TABLE d.T": 1,

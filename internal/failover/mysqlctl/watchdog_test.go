@@ -67,9 +67,9 @@ func TestSecondSession(t *testing.T) {
 		first, second error
 		want          verdict.Ending
 	}{
-		"a reset and a timeout":      {syscall.ECONNRESET, os.ErrDeadlineExceeded, verdict.EndUnknown},
-		"a reset and error 1053":     {syscall.ECONNRESET, &wire.Error{Code: wire.ErServerShutdown}, verdict.EndShutdown},
-		"an orderly end and silence": {io.EOF, os.ErrDeadlineExceeded, verdict.EndShutdown},
+		"a reset and a timeout": {syscall.ECONNRESET, os.ErrDeadlineExceeded, verdict.EndUnknown},
+		"a reset and an error":  {syscall.ECONNRESET, &wire.Error{Code: wire.ErServerShutdown}, verdict.EndShutdown},
+		"a close and a timeout": {io.EOF, os.ErrDeadlineExceeded, verdict.EndShutdown},
 	} {
 		w := &Watchdog{first: sessionEnd{err: tc.first, idle: true}, ended: make(chan sessionEnd, 1)}
 		w.ended <- sessionEnd{err: tc.second}

@@ -298,12 +298,12 @@ func (s *trueSite) rebuild(replica string) {
 }
 
 // reload restores a new backup of the source with --replica, unless that is refused.
-func (s *trueSite) reload(replica string) (done bool) {
+func (s *trueSite) reload(replica string) {
 	b := s.backUp(s.source)
 	s.step("restore into", replica)
 	doubts := s.doubts(b, backups.Latest)
 	if slices.ContainsFunc(doubts, func(d backups.RowsDoubt) bool { return !d.EndsWithRepair }) {
-		return false
+		return
 	}
 	s.data[replica] = s.restore(b, backups.Latest)
 	var mark doubtmark.Mark
@@ -312,7 +312,6 @@ func (s *trueSite) reload(replica string) (done bool) {
 	}
 	s.must(s.store.NoteRestored(s.Context(), s.server(replica), replica, mark))
 	s.compare(replica)
-	return true
 }
 
 // findings returns those about the rows of a managed server.

@@ -84,10 +84,9 @@ func (w *world) settle(ctx context.Context) {
 }
 
 // suspectAll makes both replicas suspect, and ends the writes.
-func (w *world) suspectAll(ctx context.Context, source *machine) []*machine {
+func (w *world) suspectAll(ctx context.Context, source *machine) {
 	others := w.replicas(source, func(m *machine) { m.quiet, source.quiet = true, true })
 	w.suspect(ctx, others...)
-	return others
 }
 
 // expectWait checks that the source keeps its role, and that each node says why.

@@ -30,7 +30,8 @@ func (p *Plan) planBackupPassword() {
 		return
 	}
 	p.optional++
-	what := "store the password of " + p.opts.Backup.User + " in the cluster, so that the leader compares suspect tables"
+	what := "store the password of " + p.opts.Backup.User +
+		" in the cluster, so that the leader compares suspect tables"
 	p.addRequest(what, func(ctx context.Context) error {
 		_, err := p.opts.Cluster.KeepBackupPassword(ctx, password.Keep{Backup: password.Backup(p.opts.Backup)})
 		return err
