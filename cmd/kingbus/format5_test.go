@@ -142,10 +142,27 @@ func expectedLines(t *testing.T, dir string) []string {
 			if err := json.Unmarshal([]byte(words[2]), &value); err != nil {
 				t.Fatal(err)
 			}
+			if record, ok := value.(map[string]any); ok && words[1] == formats.DistrustKey {
+				expectDispute(record)
+			}
 			lines[i] = fmt.Sprintf("archived %s %v", words[1], value)
 		}
 	}
 	return lines
+}
+
+// expectDispute changes a stored record as a node does. Format 12 counts the source of an open difference as right,
+// although either server can be the wrong one. So the node withdraws that proof, and keeps the other fields.
+func expectDispute(record map[string]any) {
+	if record["reason"] != "compared" || record["until"] != nil {
+		return
+	}
+	const never = "9999-01-01T00:00:00Z"
+	sound := map[string]any{"source": never}
+	for uuid := range record["sound"].(map[string]any) {
+		sound[uuid] = never
+	}
+	record["sound"] = sound
 }
 
 // checkStored checks that the node has the lines of expected.txt, and accepts the stored passwords.
