@@ -21,7 +21,7 @@ type download struct {
 	bucket *bucket
 	name   string
 	at     int64 // of the next byte
-	left   int64 // bytes that follow; -1 before the first answer: up to the end
+	left   int64 // bytes that follow, or -1 for all up to the end
 	body   io.ReadCloser
 	failed int       // requests in a row without a byte
 	since  time.Time // of the first of them
@@ -46,6 +46,7 @@ func (d *download) open() error {
 		}
 		size := aws.ToInt64(out.ContentLength)
 		switch {
+		case out.ContentLength == nil || size < 0: // a proxy has removed it, so the body's end decides
 		case d.left < 0:
 			d.left = size
 		case size < d.left:
@@ -77,13 +78,21 @@ func (d *download) Read(p []byte) (int, error) {
 				return 0, d.bucket.explain("read "+d.name, err)
 			}
 		}
-		n, err := d.body.Read(p[:min(int64(len(p)), d.left)])
+		if d.left > 0 {
+			p = p[:min(int64(len(p)), d.left)]
+		}
+		n, err := d.body.Read(p)
 		d.at += int64(n)
-		d.left -= int64(n)
+		switch {
+		case d.left > 0:
+			d.left -= int64(n)
+		case err == io.EOF: //nolint:errorlint // only a complete body ends with exactly this error
+			d.left = 0
+		}
 		if n > 0 {
 			d.failed = 0
 		}
-		if err != nil && d.left > 0 { // request the rest
+		if err != nil && d.left != 0 { // request the rest
 			_ = d.Close() // it has failed already
 			if !d.again(err) {
 				return n, d.bucket.explain("read "+d.name, errors.Join(d.ctx.Err(), err))

@@ -76,11 +76,17 @@ func TestKeepsVersions(t *testing.T) {
 func TestColdClasses(t *testing.T) {
 	for class, want := range map[string]bool{
 		"": false, "STANDARD": false, "GLACIER_IR": false, "ARCHIVE": false, "GLACIER": true, "DEEP_ARCHIVE": true,
+		"GLACIER restored": false,
 	} {
 		f, s := startFake(t)
+		name, restored := strings.CutSuffix(class, " restored")
+		status := ""
+		if restored {
+			status = "<RestoreStatus><RestoreExpiryDate>2099-01-01T00:00:00.000Z</RestoreExpiryDate></RestoreStatus>"
+		}
 		f.set(func(w http.ResponseWriter, _ *http.Request) bool {
 			_, _ = fmt.Fprintf(w, "<ListBucketResult><Contents><Key>some/prefix/a</Key>"+
-				"<StorageClass>%s</StorageClass></Contents></ListBucketResult>", class)
+				"<StorageClass>%s</StorageClass>%s</Contents></ListBucketResult>", name, status)
 			return true
 		})
 		var got []bool

@@ -137,8 +137,8 @@ func temporary(err error) bool {
 		var network net.Error
 		var send interface{ ConnectionError() bool } // smithy's RequestSendError
 		return errors.As(err, &network) || errors.As(err, &send)
-	default:
-		return status >= 500
+	default: // a response with the status 200 has broken off, or is malformed
+		return status >= 500 || status/100 == 2
 	}
 }
 

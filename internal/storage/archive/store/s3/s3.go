@@ -28,6 +28,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go/logging"
 	"github.com/aws/smithy-go/middleware"
 	"golang.org/x/sync/errgroup"
 
@@ -121,6 +122,7 @@ func Open(ctx context.Context, u *url.URL) (store.Store, error) {
 	b.region = cfg.Region
 	b.logins, _ = cfg.Credentials.(*aws.CredentialsCache)
 	b.client = s3.NewFromConfig(cfg, func(o *s3.Options) {
+		o.Logger = logging.Nop{}     // the SDK would print warnings about requests that it then repeats
 		o.Retryer = aws.NopRetryer{} // retry does that
 		o.UsePathStyle = options.pathStyle
 		o.APIOptions = append(o.APIOptions, unsignedEncoding)
@@ -487,6 +489,7 @@ func (b *bucket) Get(ctx context.Context, name string, offset, length int64) (io
 func (b *bucket) List(ctx context.Context, prefix, after string) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		in := &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: b.key(prefix)}
+		in.OptionalObjectAttributes = []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus}
 		if after != "" {
 			in.StartAfter = b.key(after)
 		}
@@ -506,8 +509,9 @@ func (b *bucket) List(ctx context.Context, prefix, after string) iter.Seq2[store
 					continue
 				}
 				found := store.Object{Name: name, Size: aws.ToInt64(o.Size), Written: aws.ToTime(o.LastModified)}
-				found.Cold = o.StorageClass == types.ObjectStorageClassGlacier ||
-					o.StorageClass == types.ObjectStorageClassDeepArchive
+				restored := o.RestoreStatus != nil && o.RestoreStatus.RestoreExpiryDate != nil
+				found.Cold = !restored && (o.StorageClass == types.ObjectStorageClassGlacier ||
+					o.StorageClass == types.ObjectStorageClassDeepArchive)
 				if !yield(found, nil) {
 					return
 				}

@@ -60,6 +60,12 @@ func TestTemporaryFaults(t *testing.T) {
 		"in conflict":  times(2, "PUT POST", answer(409, "ConditionalRequestConflict")),
 		"lost":         times(2, "PUT", answerNothing),
 		"no condition": times(1, "PUT", answer(501, "NotImplemented")),
+		"broken off": times(2, "POST", func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			_, _ = w.Write([]byte("<?xml"))
+			w.(http.Flusher).Flush() // the status 200 arrives
+			panic(http.ErrAbortHandler)
+		}),
 		"cut": times(3, "GET", func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Length", "1000")
 			_, _ = w.Write([]byte("0123456789"))
@@ -96,6 +102,25 @@ func TestTemporaryFaults(t *testing.T) {
 				t.Errorf("uploads were left: %d", len(f.uploads))
 			}
 		})
+	}
+}
+
+// TestWithoutLength: a proxy can remove Content-Length. The object then ends with the body, unless that breaks off.
+func TestWithoutLength(t *testing.T) {
+	const text = "0123456789"
+	for _, sent := range []int{len(text), 4} {
+		f, s := startFake(t)
+		f.objects["some/prefix/a"], f.etags["some/prefix/a"] = []byte(text), `"x"`
+		f.set(times(1, "GET", func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, text[:sent])
+			w.(http.Flusher).Flush()
+			if sent < len(text) {
+				panic(http.ErrAbortHandler)
+			}
+		}))
+		if got := storetest.Get(t, s, "a", 0, -1); string(got) != text {
+			t.Errorf("after %d bytes: got %q", sent, got)
+		}
 	}
 }
 
