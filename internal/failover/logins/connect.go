@@ -85,7 +85,7 @@ func (l *Logins) asReader(ctx context.Context, address string, do func(mysqlctl.
 	if err != nil {
 		return err
 	}
-	defer func() { _ = c.Close() }() // it has only read
+	defer func() { _ = c.Quit() }() // it has only read
 	return do(mysqlctl.Over(c))
 }
 
@@ -100,10 +100,7 @@ func (l *Logins) TryServer(ctx context.Context, s mysqlctl.Server) error {
 	if err != nil {
 		return err
 	}
-	if polite, ok := c.(interface{ Quit() error }); ok {
-		_ = polite.Quit() // MariaDB would log an aborted connection
-	}
-	_ = c.Close()
+	mysqlctl.Quit(c)
 	return nil
 }
 

@@ -85,7 +85,7 @@ func (p pooled) connect(ctx context.Context, s Server, at *slot) (c Client, unti
 		if ctx.Err() == nil && time.Now().Before(until) && p.responds(ctx, c) {
 			return c, until, nil
 		}
-		_ = c.Close()
+		Quit(c)
 	}
 	c, err = p.dial(ctx, s)
 	until = time.Now().Add(p.life)
@@ -140,7 +140,7 @@ func (p *Pool) expire(at *slot) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if at.idle != nil && !time.Now().Before(at.until) {
-		_ = at.idle.Close()
+		Quit(at.idle)
 		at.idle = nil
 	}
 }
@@ -153,7 +153,7 @@ func (p *Pool) Close() {
 	p.mu.Unlock()
 	for _, at := range slots {
 		if c, _ := p.take(at); c != nil {
-			_ = c.Close()
+			Quit(c)
 		}
 	}
 }
