@@ -1,6 +1,7 @@
 package rows_test
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -194,6 +195,11 @@ func FuzzEvents(f *testing.F) {
 		_ = all[int(definition)%len(all)].Definition.Complete(table) // most definitions do not fit
 		table = table.WithoutFractions(ev, binlog.ChecksumCRC32)
 		r := rows.Reader{MaxInflated: 1 << 16}
+		if filled, err := rows.Filled(ev, binlog.ChecksumCRC32, table, 1<<16); err == nil && !bytes.Equal(filled, ev) {
+			if _, err := new(rows.Reader).Count(filled, binlog.ChecksumCRC32, table); err != nil {
+				t.Errorf("the filled event %x: %v", filled, err)
+			}
+		}
 		for err := r.Reset(ev, binlog.ChecksumCRC32, table); err == nil && r.Next(); {
 			table.Values(&r.After, 2)
 			_ = r.Resolve() // after an error, the cells are Partial

@@ -192,6 +192,60 @@ func Uncompressed(ev []byte, c binlog.Checksum, t *Table, limit int) ([]byte, er
 	return out, nil
 }
 
+// Filled returns an update whose second images lack the unchanged columns, as with MariaDB's
+// binlog_row_image=FULL_NODUP, with the values of these columns from the first images. It returns other events as they
+// are. The checksum and limit are as for Uncompressed.
+func Filled(ev []byte, c binlog.Checksum, t *Table, limit int) ([]byte, error) {
+	r := Reader{MaxInflated: limit}
+	if err := r.Reset(ev, c, t); err != nil || !r.omitsUnchanged() {
+		return ev, err
+	}
+	plain, err := Uncompressed(ev, c, t, limit)
+	if err != nil {
+		return nil, err
+	}
+	out := slices.Concat(plain[:r.head-len(r.AfterColumns)], r.BeforeColumns)
+	for r.Next() {
+		out = append(out, r.Before.Raw...)
+		nulls := len(out)
+		out = append(out, r.Before.Raw[:r.Before.ends[0]]...) // its unused bits stay
+		for column, n := range r.Before.places {
+			cell := r.After.Cell(column)
+			switch {
+			case n < 0:
+			case cell.Absent:
+				out = append(out, r.Before.Cell(column).Raw...)
+			case cell.Null:
+				out[nulls+int(n/8)] |= 1 << (n % 8)
+			default:
+				out[nulls+int(n/8)] &^= 1 << (n % 8)
+				out = append(out, cell.Raw...)
+			}
+		}
+	}
+	h, err := binlog.ParseHeader(plain)
+	if err = cmp.Or(r.Err(), err); err != nil {
+		return nil, err
+	}
+	out = append(out, make([]byte, c.Size())...)
+	h.Length = uint32(len(out))
+	h.Put(out)
+	return out, nil
+}
+
+// omitsUnchanged reports whether the first images of an update have each column of the second ones, and more.
+func (r *Reader) omitsUnchanged() bool {
+	if r.Change != Update || r.partial || len(r.After.layouts) >= len(r.Before.layouts) {
+		return false
+	}
+	for column, n := range r.After.places {
+		if n >= 0 && r.Before.places[column] < 0 {
+			return false
+		}
+	}
+	return true
+}
+
 // Next moves to the next row. It returns false after the last one, and after an error.
 func (r *Reader) Next() bool {
 	if r.err != nil || len(r.rest) == 0 {
