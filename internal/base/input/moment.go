@@ -24,7 +24,7 @@ var (
 // ParseMoment parses the forms of Time, the times that mysqlbinlog and date print, @SECONDS, "now", and
 // ages like 2h or "10 minutes ago". A time without an offset is UTC. local is the zone of this machine.
 func ParseMoment(s string, local *time.Location) (Moment, error) {
-	text := strings.TrimSpace(s)
+	text := unquoteTime(s)
 	age := text
 	if strings.HasSuffix(strings.ToLower(text), " ago") {
 		age = text[:len(text)-len(" ago")]
@@ -53,9 +53,44 @@ func ParseMoment(s string, local *time.Location) (Moment, error) {
 		"'2026-01-31 14:00:00 +01:00', nor an age like 10m or 7d", s)
 }
 
-// ParseUntil is ParseMoment for the end of a range, which is not part of it. A date without a time includes that day,
+// unquoteTime removes the spaces around a time, and the quotes that it has in SQL.
+func unquoteTime(s string) string {
+	s = strings.TrimSpace(s)
+	if n := len(s); n > 1 && s[0] == s[n-1] && (s[0] == '\'' || s[0] == '"') {
+		return strings.TrimSpace(s[1 : n-1])
+	}
+	return s
+}
+
+// clockRE matches a time of day, with or without an offset.
+var clockRE = regexp.MustCompile(`^\d{1,2}:\d\d(?::\d\d)?\s*(?i:Z|UTC|[+-]\d\d:?\d\d)?$`)
+
+// dated gives a date to "today", to "yesterday", and to a time of day, which means its last occurrence before now.
+func dated(s string, now time.Time) string {
+	text, day := unquoteTime(s), func(ago int) string { return now.UTC().AddDate(0, 0, -ago).Format(time.DateOnly) }
+	switch word, rest, _ := strings.Cut(text, " "); {
+	case strings.EqualFold(word, "today"):
+		return strings.TrimSpace(day(0) + " " + rest)
+	case strings.EqualFold(word, "yesterday"):
+		return strings.TrimSpace(day(1) + " " + rest)
+	}
+	for ago := -1; ago <= 2 && clockRE.MatchString(text); ago++ { // with an offset, it can be another day than in UTC
+		if at, err := Time(day(ago)+" "+text, time.UTC); err == nil && !at.After(now) {
+			return day(ago) + " " + text
+		}
+	}
+	return text
+}
+
+// ParseSince is ParseMoment for the beginning of a range. It also accepts "today", "yesterday", and a time of day.
+func ParseSince(s string, local *time.Location) (Moment, error) {
+	return ParseMoment(dated(s, time.Now()), local)
+}
+
+// ParseUntil is ParseSince for the end of a range, which is not part of it. A date without a time includes that day,
 // so it gives the beginning of the next one.
 func ParseUntil(s string, local *time.Location) (Moment, error) {
+	s = dated(s, time.Now())
 	m, err := ParseMoment(s, local)
 	const hour = 4
 	if parts := timeParts(s); !m.At.IsZero() && parts != nil && parts[hour] == "" {
