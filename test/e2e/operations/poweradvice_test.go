@@ -138,7 +138,6 @@ func (b blackout) verifyReplica(advice string) {
 	case differs == nil:
 		b.accept(advice, b.replica)
 	case b.flavour.MariaDB():
-		rig.Execute(b.t, b.source.server.Instance, "DROP DATABASE IF EXISTS no_such_database") // see docs/mariadb.md
 		rig.RebuildMaria(b.t, b.source.server.Instance, db.Instance)
 		b.commands = append(b.commands, "mariadb-dump")
 		b.accept(advice, b.replica)

@@ -4,13 +4,17 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os/exec"
 	"testing"
 
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/wait"
 )
 
-// RebuildMaria replaces the data of a MariaDB with the statements of docs/errant-transactions.md, and restarts it.
+// highestGTIDs is the part of that script which prints the highest GTID of each domain.
+const highestGTIDs = `echo "$1" | tr , '\n' | sort -t- -k3,3nr | awk -F- 'NF && !seen[$1]++' | paste -sd,`
+
+// RebuildMaria replaces the data of a MariaDB with the statements of docs/mariadb.md, and restarts it.
 func RebuildMaria(t testing.TB, from, to *mysqltest.Instance) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit())
@@ -29,11 +33,20 @@ func RebuildMaria(t testing.TB, from, to *mysqltest.Instance) {
 SET SESSION TRANSACTION READ WRITE;
 SET GLOBAL event_scheduler = OFF; STOP ALL SLAVES; RESET SLAVE ALL; RESET MASTER;
 %s
-SET GLOBAL gtid_slave_pos = TRIM(',' FROM REGEXP_REPLACE(CONCAT(',%s,', @@gtid_slave_pos),
-  '(?P<domain>,[0-9]+-)[^,]+(?=.*(?P=domain))', ''));
-UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED' WHERE status = 'ENABLED';`, dump, applied))
+UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED' WHERE status = 'ENABLED';`, dump))
 	if out, err := load.CombinedOutput(); err != nil {
 		t.Fatalf("load the dump into %s: %v\n%s", to.Name, err, out)
+	}
+	dumped, err := to.QueryValue(ctx, "SELECT @@gtid_slave_pos")
+	if err != nil {
+		t.Fatal(err)
+	}
+	highest, err := exec.CommandContext(ctx, "sh", "-c", highestGTIDs, "sh", applied+","+dumped).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := to.Exec(ctx, fmt.Sprintf("SET GLOBAL gtid_slave_pos = '%s'", bytes.TrimSpace(highest))); err != nil {
+		t.Fatal(err)
 	}
 	if err := to.Restart(ctx); err != nil {
 		t.Fatal(err)
