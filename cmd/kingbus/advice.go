@@ -6,6 +6,7 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
+	"kingbus/internal/recovery/undo"
 )
 
 // printAdvice prints the way on of a failure. If that is to add flags, the whole command precedes the other ways.
@@ -21,5 +22,8 @@ func printAdvice(p cli.Process, f api.Failure) {
 	}
 	if others != "" {
 		fmt.Fprintln(w, cli.Printable(others))
+	}
+	if strings.Contains(others, "add "+undo.IncludeLater+" instead") {
+		fmt.Fprintf(w, "With the later changes:\n  %s\n", p.CommandLine(undo.IncludeLater))
 	}
 }

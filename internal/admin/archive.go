@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/internal/storage/archive/upload"
 )
@@ -21,6 +22,8 @@ type Archive interface {
 	// Verify reads everything back, and compares it with the files of all nodes. progress gets how many
 	// bytes were verified, and their total.
 	Verify(ctx context.Context, progress func(done, total uint64)) (inspect.Verified, error)
+	// Upload returns when the archive has all transactions that the cluster has now.
+	Upload(ctx context.Context) (archive.Receipt, error)
 	// ConfirmRetention lets the present retention of the archive apply without waiting.
 	ConfirmRetention(ctx context.Context) error
 	// PreviewRetention returns what a change would remove from the archive within an hour.
@@ -36,6 +39,11 @@ var (
 
 func (s *Server) listArchive(r *http.Request) (inspect.Listing, error) {
 	return s.cfg.Archive.List(r.Context())
+}
+
+func (s *Server) uploadArchive(ctx context.Context, _ *http.Request, _ api.None) (archive.Receipt, string, error) {
+	receipt, err := s.cfg.Archive.Upload(ctx)
+	return receipt, "", err
 }
 
 func (s *Server) archived(r *http.Request) (download, error) {

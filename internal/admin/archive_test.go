@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"kingbus/internal/admin/api"
+	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/internal/storage/archive/upload"
 )
@@ -70,3 +71,5 @@ func (oneFile) PreviewRetention(context.Context, api.VariablesChange) (upload.Ex
 }
 
 func (oneFile) Backups(context.Context) (inspect.BackupList, error) { return inspect.BackupList{}, nil }
+
+func (oneFile) Upload(context.Context) (archive.Receipt, error) { return archive.Receipt{}, nil }

@@ -133,6 +133,7 @@ func (s *Server) archiveRoutes() []route {
 		serveRead(s, api.OpListArchive, s.listArchive),
 		s.serveFile(api.OpDownloadArchivedBinlog, s.archived),
 		serveLines(s, api.OpVerifyArchive, s.verifyArchive),
+		serveExchange(s, api.OpUploadArchive, s.uploadArchive),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -152,9 +153,16 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request, l api.Login) erro
 		if conn := connOf(r.Context()); conn != nil {
 			conn.Failed(s.stopping)
 		}
-		return cmp.Or[error](id.denial, &failure{
+		refusal := &failure{
 			api.CodeUnauthorized, errLogin, "run `kingbus console` for a new address, or give your token",
-		})
+		}
+		if l.Code == "" && l.Token != "" {
+			refusal = &failure{
+				api.CodeUnauthorized, errors.New("the token is wrong"),
+				"check it, or run `kingbus console` for an address that logs you in",
+			}
+		}
+		return cmp.Or[error](id.denial, refusal)
 	}
 	http.SetCookie(w, s.cookie(s.sessions.begin(id.reading()), 0))
 	return nil

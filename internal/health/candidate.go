@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
+	"strings"
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/gtid"
@@ -94,6 +95,13 @@ func logs(name, need string) func(*Case) Findings {
 	}
 }
 
+func noColumnNames(c *Case) Findings {
+	return when(c.Has(RowMetadata) && c.Variables[RowMetadata] != "FULL" && c.Backup == nil, Finding{
+		Text: "its binlog lacks the names of columns, so a search or an undo cannot decode old rows after a migration",
+		Next: "run `kingbus server prepare` for all servers with --full-row-metadata, unless you use Maxwell 1.22",
+	})
+}
+
 // refusesWrites finds settings that a promotion does not change. At a MariaDB, it ends read-only transactions.
 // A rebuild turns them on, until its end.
 func refusesWrites(c *Case) (all Findings) {
@@ -129,12 +137,19 @@ func PrepareAgain(servers ...string) string {
 }
 
 func errantTransactions(c *Case) Findings {
-	return when(c.Harm != nil, Finding{
+	f := Finding{
 		Text:    fmt.Sprintf("it has transactions that no other server has: %s; %v", ErrantText(c.Surplus), c.Harm),
-		Command: c.rejoin(),
-		Next: "the command lists the errant transactions, and asks before it replaces any data; " +
-			"if they only change rows, try --rewind",
-	})
+		Command: c.rejoin(), Next: "the command lists the errant transactions, and asks before it replaces any data",
+	}
+	switch {
+	case c.Rejoining && !c.Replicating:
+		f.Command, f.Next = "", rejoinsByItself
+	case c.Replicating:
+		f.Next += "; --rewind can work only if the server has applied nothing after them"
+	case !strings.Contains(c.Left, NeedsRebuild):
+		f.Next += "; if they only change rows, try --rewind"
+	}
+	return when(c.Harm != nil, f)
 }
 
 // diverged: the newest transactions of the source may have GTIDs that the other servers have for older ones.

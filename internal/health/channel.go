@@ -100,6 +100,8 @@ func notReplicating(c *Case) Findings {
 	switch t := c.Channel.Threads(); {
 	case c.Replicating, t == nil && c.Harm != nil, c.Rewinding != "": // another rule has the fix
 		return nil
+	case t == nil && c.Rejoining:
+		f.SQL, f.Next = nil, rejoinsByItself
 	case t == nil && c.Managed:
 		f.SQL, f.Command, f.Next = nil, c.rejoin(), "it must have a copy of the data"
 	case t == nil:

@@ -1,7 +1,18 @@
 package health
 
+import "strings"
+
+// NeedsRebuild is in Standing.Left if a rewind cannot work.
+const NeedsRebuild = "it needs a rebuild"
+
+const rejoinsByItself = "wait, because kingbus is trying to rejoin it. If that fails, a finding says what to do"
+
 func notRejoined(c *Case) Findings {
-	return when(c.Left != "" && !c.Replicating, Finding{Text: "kingbus does not rejoin it by itself: " + c.Left})
+	f := Finding{Text: "kingbus does not rejoin it by itself: " + c.Left}
+	if strings.Contains(c.Left, NeedsRebuild) {
+		f.Command, f.Next = c.rejoin(), "the command lists its errant transactions, and asks before it replaces any data"
+	}
+	return when(c.Left != "" && !c.Replicating, f)
 }
 
 const mariaRewindID = "mariadb_rewind"

@@ -80,6 +80,8 @@ type Standing struct {
 	Untracked string
 	// Left is why kingbus does not rejoin this former source by itself, or "".
 	Left string
+	// Rejoining means that it is a former source which kingbus is still trying to rejoin by itself.
+	Rejoining bool
 	// Never means that the priority of the server is never.
 	Never bool
 	// LeftAlone means that the leader does not change the server by itself.

@@ -2,10 +2,15 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
 	"time"
 
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/node/archiving"
 	"kingbus/internal/node/linkstatus"
+	"kingbus/internal/recovery/search"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/slot"
 	"kingbus/internal/storage/archive"
@@ -35,7 +40,7 @@ func (n *Node) buildBinlog() {
 func (n *Node) buildArchive() {
 	n.archiver.Prepare(archiving.Progress{
 		CommitsWait: n.semi.Awaited, Received: n.uplink.ReceivedUntil, CurrentUntil: n.witness.CurrentUntil,
-		Servers: n.trust.Known,
+		Servers: n.trust.Known, Confirm: n.hasConfirmed,
 		Left: func() bool {
 			source, _, err := n.follow.Setting()
 			return err == nil && source.Left
@@ -66,4 +71,21 @@ func (n *Node) runArchive() {
 		case <-time.After(time.Second): // a folder on another machine may hang, and cannot be interrupted
 		}
 	})
+}
+
+// hasConfirmed implements archiving.Progress.Confirm. A source that is down cannot be asked, but it has confirmed
+// nothing else if its commits have waited for kingbus.
+func (n *Node) hasConfirmed(ctx context.Context) error {
+	if u := n.witness.Upstream(); u.Stale != "" {
+		return errors.New(u.Text())
+	}
+	err := n.catchUp(ctx)
+	if err == nil || errors.Is(err, search.ErrBehind) {
+		return err
+	}
+	bypasses := func(code string) bool { return code != roster.DoubtUnseen } // that one is about unconfirmed commits
+	if slices.ContainsFunc(n.monitor.Former().Doubts, bypasses) {
+		return fmt.Errorf("the source cannot be asked for its newest transactions: %w", err)
+	}
+	return nil
 }

@@ -23,6 +23,9 @@ func (n *Node) searcher() *search.Searcher {
 	return &search.Searcher{
 		Binlog: n.binlog, Define: n.define, Spell: n.spell, ForeignKeys: n.foreignKeys, CatchUp: n.catchUp,
 		Commits: n.binlog.Stream.Transactions, Memory: n.memory,
+		Omits: func() search.Omissions {
+			return search.Omissions{Filter: n.servers.Filters.Of(n.binlog.Brief().Source)}
+		},
 	}
 }
 

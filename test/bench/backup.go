@@ -183,7 +183,7 @@ func (u *backedUp) create(ctx context.Context) error {
 // restoreInto restores the newest moment into a new directory.
 func (u *backedUp) restoreInto(ctx context.Context) (dir string, took time.Duration, err error) {
 	dir = u.newDir("restored")
-	took, err = u.run(ctx, "restore", "restore", "--to", "latest", "--into", dir)
+	took, err = u.run(ctx, "restore", "restore", "--to", "latest", "--accept-archive-end", "--into", dir)
 	return dir, took, err
 }
 

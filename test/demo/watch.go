@@ -93,6 +93,7 @@ func (s *sample) replicaLag(i int) uint64 { return s.source.set.Subtract(s.repli
 type serverSession struct {
 	*mysqltest.Session
 	name string
+	inst *mysqltest.Instance
 }
 
 // watcher takes samples of source, nodes and replicas. One goroutine uses it; any can use lag.
@@ -112,14 +113,14 @@ func newWatcher(ctx context.Context, d *demo) (*watcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.source = serverSession{source, d.source.Name}
+	w.source = serverSession{source, d.source.Name, d.source}
 	for _, inst := range d.replicas {
 		s, err := inst.Session(ctx)
 		if err != nil {
 			w.close()
 			return nil, err
 		}
-		w.replicas = append(w.replicas, serverSession{s, inst.Name})
+		w.replicas = append(w.replicas, serverSession{s, inst.Name, inst})
 	}
 	w.lag.measureAt(w.replicas)
 	return w, nil
@@ -158,7 +159,7 @@ func (w *watcher) add(ctx context.Context, inst *mysqltest.Instance) error {
 	if err != nil {
 		return err
 	}
-	w.replicas = append(w.replicas, serverSession{session, inst.Name})
+	w.replicas = append(w.replicas, serverSession{session, inst.Name, inst})
 	w.lag.measureAt(w.replicas)
 	r, err := w.askReplica(ctx, w.replicas[len(w.replicas)-1])
 	for i := range w.history {
@@ -176,7 +177,7 @@ func (w *watcher) sample(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { s.source = w.askSource(ctx, s.source); return nil })
 	for i := range replicas {
-		g.Go(func() (err error) { replicas[i], err = w.askReplica(ctx, w.replicas[i]); return err })
+		g.Go(func() (err error) { replicas[i], err = w.sampleReplica(ctx, &w.replicas[i]); return err })
 	}
 	for i := range nodes {
 		g.Go(func() error {
@@ -228,6 +229,21 @@ const (
 	colSQLError  = 37
 	colCount     = 53
 )
+
+// sampleReplica is askReplica with a new session if that has ended. A rewind ends all sessions at its server.
+func (w *watcher) sampleReplica(ctx context.Context, s *serverSession) (replicaSample, error) {
+	r, err := w.askReplica(ctx, *s)
+	if err == nil {
+		return r, nil
+	}
+	session, down := s.inst.Session(ctx)
+	if down != nil {
+		return r, err
+	}
+	_ = s.Close() // it has failed already
+	s.Session = session
+	return w.askReplica(ctx, *s)
+}
 
 func (w *watcher) askReplica(ctx context.Context, session serverSession) (r replicaSample, err error) {
 	r.name = session.name

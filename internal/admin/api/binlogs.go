@@ -9,6 +9,7 @@ import (
 	"kingbus/internal/recovery/search"
 	"kingbus/internal/recovery/undo"
 	"kingbus/internal/settings/slot"
+	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/inspect"
 	"kingbus/internal/storage/catalogue"
 	"kingbus/internal/storage/stream"
@@ -61,7 +62,12 @@ var (
 	OpVerifyArchive = lines[None, ArchiveLine]("POST /api/v1/archive/verify", "verifyArchive", MayChange,
 		"Read everything in the archive back, and compare it with the binlog of all nodes. The response has lines "+
 			"with the progress, and a last line with the result or the error")
+	OpUploadArchive = exchange[None, archive.Receipt]("POST /api/v1/archive/upload", "uploadArchive", MayChange,
+		"Archive the newest transactions now, before a command reads the archive", lasts(2*UploadTime), internal)
 )
+
+// UploadTime limits how long the leader works on OpUploadArchive.
+const UploadTime = 10 * time.Second
 
 // SizeTrailer is the HTTP trailer after a binlog file. It has the file's size in bytes.
 const SizeTrailer = "Kingbus-Size"

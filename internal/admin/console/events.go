@@ -82,7 +82,7 @@ func (p *eventsPage) filter(now time.Time) (journal.Filter, error) {
 	if err != nil || p.Since == "" {
 		return f, err
 	}
-	since, err := input.ParseMoment(p.Since, time.UTC)
+	since, err := input.ParseSince(p.Since, time.UTC)
 	if err != nil {
 		return f, fmt.Errorf("since: %w", err)
 	}

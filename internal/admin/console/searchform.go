@@ -75,7 +75,7 @@ func (f searchForm) request(now time.Time) (search.Request, error) {
 	req.Limit = int(p.number("limit", pageMatches, 1, pageMatches))
 	req.MinRows = p.number("min-rows", 0, 0, 1e15)
 	passed := float64(present - min(present, p.number("asked", present, 0, 1e15)))
-	req.Since, req.SinceSecondsAgo = p.time("since", input.ParseMoment, passed)
+	req.Since, req.SinceSecondsAgo = p.time("since", input.ParseSince, passed)
 	req.Until, req.UntilSecondsAgo = p.time("until", input.ParseUntil, passed)
 	if f.Has("connection") {
 		var err error

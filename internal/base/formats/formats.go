@@ -134,6 +134,7 @@ func settings() []Record {
 		},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
+		{Setting, "gaps", 13, nil, "the places at which the source has purged files that kingbus had not read"},
 		{Setting, NeedsKey, 8, nil, "when the source has got tablespaces or plugins that stop the replay of a backup"},
 		{Setting, StopsKey, 9, nil, "the statements and incidents in the binlog that stop the replay of a backup"},
 		{Setting, DriftsKey, Drifts, nil, "the servers whose rows have differed in a backup test, and until when"},

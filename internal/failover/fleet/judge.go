@@ -82,8 +82,8 @@ func (f *Fleet) caseOf(l *Listed) health.Case {
 		Remembered: f.Now().ShutOut[l.Name], Untracked: f.Syncs().untracked(l.state),
 		Differences: f.Differing(l.login),
 	}
-	if former, _ := f.Now().Former(l.Name); f.Rejoins() || former.Rewound {
-		c.Left = former.Left
+	if former, noted := f.Now().Former(l.Name); f.Rejoins() || former.Rewound {
+		c.Left, c.Rejoining = former.Left, noted && former.Left == "" && !l.Source
 	}
 	c.Records, c.SourceRecords = f.Now().Wrong.Open(l.login.UUID), f.Now().Wrong.Open(mysqlctl.UUIDOf(now.Source))
 	c.Leader = f.Now().Settling(l.login.UUID, mysqlctl.UUIDOf(now.Source))

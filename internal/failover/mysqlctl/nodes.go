@@ -64,7 +64,7 @@ const mariaStops = "(SELECT SUM(variable_value) FROM information_schema.global_s
 // it is late, or if an operator or a promotion has stopped replication since the call of allowed.
 func (c Conn) MoveMaria(ctx context.Context, to Node, allowed func(context.Context) error) error {
 	return c.changeMaria(ctx, "change the node", fmt.Sprintf(
-		"MASTER_HOST = %s, MASTER_PORT = %d, MASTER_HEARTBEAT_PERIOD = 1", instance.Literal(to.Host), to.Port), allowed)
+		"MASTER_HOST = %s, MASTER_PORT = %d", instance.Literal(to.Host), to.Port), allowed)
 }
 
 // changeMaria sets options of a running channel, as MoveMaria describes.
@@ -79,5 +79,6 @@ func (c Conn) changeMaria(ctx context.Context, what, options string, allowed fun
 	}
 	condition := fmt.Sprintf("%s = %s AND SYSDATE(6) < %s", mariaStops, instance.Literal(v["stops"]),
 		instance.Literal(v["late"]))
+	options += ", MASTER_HEARTBEAT_PERIOD = 1" // before 12.3, each CHANGE MASTER without it sets the default again
 	return c.exec(ctx, mariaBlock(what, condition+" AND "+mariaClosed, true, restartMaria("CHANGE MASTER TO "+options)))
 }

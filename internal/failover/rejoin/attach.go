@@ -184,8 +184,8 @@ func (j *Rejoiner) AttachServer(
 		if lost := st.LostItsOwn(stored); !lost.IsEmpty() {
 			return fmt.Errorf("it was the source before, and has lost transactions of its own, which kingbus has: %s. "+
 				"A crash with init_rpl_role = SLAVE, a power loss with relaxed syncs, or an old dump can cause that. "+
-				"As a replica, it would skip the transactions, because they have its server_id. "+
-				"Run RESET MASTER on it, copy the data of another server to it, and then run "+
+				"As a replica, it would skip the transactions, because they have its server_id. "+formerLogBin+
+				". Otherwise, run RESET MASTER on it, copy the data of another server to it, and then run "+
 				"`kingbus server rejoin %s` again. docs/mariadb.md#rebuild-from-a-dump has the script",
 				lost.Line(), input.Shell(server.Name))
 		}

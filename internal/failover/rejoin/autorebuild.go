@@ -43,7 +43,7 @@ func (a *Automatic) preferCopy(
 	case drafted == nil: // after an error, the rewind may still end in time
 		return nil
 	case errors.As(err, &left):
-		left.why = "it needs a rebuild, which is not automatic, because " + left.why +
+		left.why = health.NeedsRebuild + ", which is not automatic, because " + left.why +
 			". No rewind works: " + refusal.Why
 	}
 	return err

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
+	"strings"
 
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/roster"
@@ -82,11 +84,23 @@ func (a *Automatic) rejoin(ctx context.Context, s mysqlctl.Server, seen *roster.
 	return a.fleet.Store.Replace(ctx, seen, roster.FormerPrefix+s.Name, meta.Encode(f))
 }
 
+// formerLogBin is the way on for a MariaDB whose log_bin has followed a new host name.
+const formerLogBin = "A MariaDB keeps its GTIDs in its binlog, whose default name is that of the host. If the old " +
+	"files are still there, set log_bin to their name, and restart it"
+
+// renamedBinlog reports whether the binlog of a former source has another name than the one that kingbus has read.
+func renamedBinlog(f roster.Former, st instance.State) bool {
+	name := st.Variables["log_bin_basename"]
+	return f.File != "" && name != "" && !strings.HasPrefix(f.File, path.Base(name)+".")
+}
+
 // untouched returns a *leftError if somebody has given the server another use, or if its data may have changed.
 func untouched(f roster.Former, s mysqlctl.Server, st instance.State, stored gtid.Set) error {
 	switch err := unused(s, st); {
 	case err != nil:
 		return err
+	case !st.Lacks(f.Had).IsEmpty() && st.MariaDB() && renamedBinlog(f, st):
+		return &leftError{"its GTIDs are missing, because its binlog has got another name. " + formerLogBin, false}
 	case !st.Lacks(f.Had).IsEmpty():
 		return &leftError{"it has lost transactions since it was the source", true}
 	case f.Vanished && !mysqlctl.Durable(st), f.Doubt != "" && st.Variables["innodb_flush_log_at_trx_commit"] == "0":
@@ -240,7 +254,7 @@ func leaveRefused(err error) error {
 	case refusal.Fix != "":
 		return &leftError{"it cannot be rewound: " + refusal.Why + ". To allow that: " + refusal.Fix, false}
 	}
-	return &leftError{"it needs a rebuild: " + refusal.Why, true}
+	return &leftError{health.NeedsRebuild + ": " + refusal.Why, true}
 }
 
 // NeedsOperator reports whether AttachServer has refused a server because of its data.

@@ -41,7 +41,7 @@ func (s *Store) NoteCopying(ctx context.Context, to mysqlctl.Server, c Copying) 
 }
 
 // NoteUnverified stores why the copy that a server is getting may be incomplete. Call it after NoteCopying. The doubt
-// begins anew, so that the arrival of this copy does not end it.
+// begins again, so that the arrival of this copy does not end it.
 func (s *Store) NoteUnverified(ctx context.Context, to mysqlctl.Server, why string) error {
 	return s.Update(meta.Automatic(ctx), func(r *Roster) (Change, error) {
 		values := Change{UnverifiedPrefix + to.Name: meta.Encode(why)}

@@ -206,6 +206,10 @@ func (k *Keeper) NewPuller(f *logins.Following) (*source.Puller, error) {
 	cfg.Stream, cfg.Stored = settingStream{source.Adapt(k.Stream), k.Follow, f.Setting}, k.Binlog
 	cfg.SkipFiles, cfg.Managed, cfg.Standby = k.Stream.SkipFiles, k.Fleet.Store.Knows, k.standby
 	cfg.Partial = func(uuid string) bool { return k.Fleet.Store.Now().Partial(uuid).ID != "" }
+	cfg.Waited = func(uuid string) bool {
+		g, known := k.Fleet.Store.Now().Source.Guarantee(uuid)
+		return known && g.SemiSync && len(g.Bypasses) == 0 && !g.Unread
+	}
 	cfg.Log, cfg.Hooks = k.Log.With("part", "source"), k.Hooks
 	cfg.Administrator = func() *source.Administrator { return k.administrator(src) }
 	cfg.Security = fmt.Sprint(src.TLS, src.TLSFiles)

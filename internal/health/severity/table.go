@@ -183,6 +183,7 @@ var serverRows = []Row{
 	{"innodb_flush_log_at_trx_commit", Info, beats, "a crash of this server's machine can lose its last commits"},
 	{"binlog_error_action", Info, beats, "this server would commit without a binlog after a disk error"},
 	{"binlog_row_metadata", Warning, stops, "this replica would log different metadata from the source"},
+	{"no_column_names", Info, beats, "old rows cannot be decoded after a migration of their table"},
 	{"binlog_row_value_options", Warning, stops, "this replica would log JSON changes differently from the source"},
 	{"other_settings", Warning, stops, "this replica's settings would make statements behave unlike at the source"},
 	{"other_variables", Info, beats, "some variables of this replica differ from those of the source"},

@@ -35,6 +35,15 @@ func BinlogEnd(ctx context.Context, c Querier, server string) (binlog.Position, 
 // Filter is the binlog filter of a server, such as "binlog_do_db = a,b", or "". Equal filters have equal texts.
 type Filter string
 
+// Logs reports whether the server logs the rows of a schema. Whether it logs DDL depends on the session instead.
+func (f Filter) Logs(schema string) bool {
+	name, list, _ := strings.Cut(string(f), " = ")
+	if name == "binlog_do_db" {
+		return slices.Contains(strings.Split(list, ","), schema)
+	}
+	return !slices.ContainsFunc(strings.Split(list, ","), func(s string) bool { return strings.EqualFold(s, schema) })
+}
+
 // ReadFilter returns the Filter of a server with this version.
 func ReadFilter(ctx context.Context, c Conn, server string) (Filter, error) {
 	var s State

@@ -48,16 +48,16 @@ func Generated(cert *x509.Certificate) bool {
 func OfSite(cert *x509.Certificate) bool { return !SelfSigned(cert) && !Generated(cert) }
 
 // Names returns the host names and IP addresses of a certificate. Like MySQL's clients (X509_check_host), it uses the
-// common name if there are no alternative names at all. Certificates for databases are often made by hand in this way.
+// common name if no alternative name is a host name. Certificates for databases are often made by hand in this way.
 // A common name may not have wildcards.
 func Names(cert *x509.Certificate) []string {
 	names := slices.Clone(cert.DNSNames)
 	for _, ip := range cert.IPAddresses {
 		names = append(names, ip.String())
 	}
-	if common := cert.Subject.CommonName; len(names)+len(cert.EmailAddresses)+len(cert.URIs) == 0 &&
-		common != "" && !strings.Contains(common, "*") {
-		return []string{common}
+	if common := cert.Subject.CommonName; len(cert.DNSNames) == 0 && common != "" &&
+		!strings.Contains(common, "*") && !slices.Contains(names, common) {
+		return append(names, common)
 	}
 	return names
 }

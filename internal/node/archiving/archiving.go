@@ -67,6 +67,8 @@ type Progress struct {
 	CurrentUntil func(time.Time) time.Time
 	Left         func() bool
 	Servers      func() []archive.Server
+	// Confirm returns nil once the stream has each commit that the source has confirmed so far.
+	Confirm func(context.Context) error
 }
 
 // Prepare creates the uploader if there is an archive, and begins the exchange of reports.
@@ -98,6 +100,7 @@ func (a *Archiver) prepareUploads(p Progress) {
 		Log:          a.Log.With("part", "archive"),
 	})
 	a.answerPreview()
+	a.answerUpload(p.Confirm)
 	a.archives.Watch(func(_ string, r *Report) {
 		if r != nil && r.Status != nil && r.URL == store.Redacted(a.Settings.Archive.URL) {
 			a.uploader.Learn(*r.Status)

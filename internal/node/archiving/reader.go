@@ -113,3 +113,29 @@ func (a *Archiver) answerPreview() {
 		return a.uploader.Preview(values.Archive)
 	})
 }
+
+// requestUpload asks the leader to archive the newest transactions now.
+const requestUpload = "upload"
+
+// Upload implements admin.Archive.
+func (a *Archiver) Upload(ctx context.Context) (r archive.Receipt, err error) {
+	if a.archive == nil {
+		return r, errors.Join(admin.ErrNoArchive, a.archiveError)
+	}
+	err = a.Requests.Ask(ctx, requestUpload, api.None{}, &r)
+	return r, err
+}
+
+// answerUpload needs a.uploader.
+func (a *Archiver) answerUpload(confirm func(context.Context) error) {
+	meta.Handle(a.Requests, requestUpload, func(ctx context.Context, _ api.None) (archive.Receipt, error) {
+		ctx, cancel := context.WithTimeout(ctx, api.UploadTime)
+		defer cancel()
+		unconfirmed := confirm(ctx)
+		r, err := a.uploader.Flush(ctx)
+		if unconfirmed != nil {
+			r.Unconfirmed = unconfirmed.Error()
+		}
+		return r, err
+	})
+}

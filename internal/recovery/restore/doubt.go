@@ -11,7 +11,7 @@ import (
 // Kinds has the kinds of doubts. They are the codes for --despite, and docs/findings.md#doubts explains them.
 var Kinds = []string{
 	"statement", "replace", "memory", "remote", "corrupt", "zone", "fulltext", "import", "backup", "upgrade", "time",
-	"archive", "skip", "orphans", "dependency", "kept", "definition", "json",
+	"archive", "skip", "orphans", "dependency", "kept", "definition", "json", "gap",
 }
 
 // EndKinds concern only where a restore ends. The rows are right for the GTIDs that the server has.

@@ -180,6 +180,7 @@ func (g Goal) From(ctx context.Context, set gtid.Set, n int) (Plan, error) {
 	}
 	p.Executed, p.Left = set, st.left(g.place)-r.leftOut(st).Count()
 	p.Doubt("import", importWarnings(r.importsUpTo(g.place), set, g.place.Executed.Subtract(set))...)
+	p.Doubt("gap", r.gapWarnings(set, g.place)...)
 	return p, nil
 }
 

@@ -42,3 +42,17 @@ func importWarnings(list stream.Imports, has, lacks gtid.Set) (warnings []string
 	}
 	return warnings
 }
+
+// gapWarnings names the gaps that a replay from some transactions to a place may cross. A backup is known to be
+// from after a gap only if it has a later transaction.
+func (r *Restorer) gapWarnings(has gtid.Set, to stream.Place) (warnings []string) {
+	st := r.Binlog.Status()
+	has = has.Subtract(st.Imports.GTIDs())
+	for _, g := range st.Gaps {
+		if (to.Position.After(g.From) || hasAll(to.Executed, g.Executed)) && hasAll(g.Executed, has) {
+			warnings = append(warnings, g.String()+". The server will lack any changes in them. Use a backup of the "+
+				"source from after a later commit")
+		}
+	}
+	return warnings
+}

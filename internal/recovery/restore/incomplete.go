@@ -20,6 +20,11 @@ type Ending struct {
 	Complete time.Time
 	// Reaches returns nil if that is also true for the given time. It may wait for the cluster to say so.
 	Reaches func(context.Context, time.Time) error
+	// Began is when the command began, by the clock of Complete. Uploaded means that the leader has confirmed that
+	// the binlog has all commits from before then. Otherwise, Behind has the reason, if that is known.
+	Began    time.Time
+	Uploaded bool
+	Behind   string
 	// Final means that the binlog ends there on purpose. Accepted means that the operator accepts the end, however
 	// old it is.
 	Final, Accepted bool

@@ -23,7 +23,7 @@ type Moment struct {
 	stream.Target
 	// Latest means everything that kingbus has.
 	Latest bool
-	// AnyAge means that Latest need not be recent, as in the test of a backup.
+	// AnyAge means that Latest need not be recent, as in the test of a backup, or that the caller has checked that.
 	AnyAge bool
 	// Relative means that the time is an age, so the same request names a later moment each time.
 	Relative bool
@@ -177,6 +177,7 @@ func (r *Restorer) planFor(
 	p.Version, p.Executed = st.Version, st.Executed
 	p.Left = st.left(place) + k.again.Count() - r.leftOut(st).Count()
 	p.Doubt("import", importWarnings(r.importsUpTo(place), st.Executed, place.Executed.Subtract(st.Executed))...)
+	p.Doubt("gap", r.gapWarnings(st.Executed, place)...)
 	p.Doubt("backup", k.doubts...)
 	p.Warnings = slices.Concat(p.Warnings, k.warnings, r.endWarnings(ctx, place.Position))
 	p.Doubt("skip", skipWarnings(st.how.Skip)...)

@@ -166,7 +166,11 @@ func (r *run) times() (since, until time.Time) {
 
 // end says what is missing in the range that was searched.
 func (r *run) end() error {
-	list := append(r.gaps(), r.explanations()...)
+	explained, err := r.explanations()
+	if err != nil {
+		return err
+	}
+	list := slices.Concat(r.gaps(), r.renameNotes(), r.omitted(), explained)
 	if r.Lacks != nil && r.req.Before == nil && !r.status.End.After(r.summary.To) && !r.foundNamed() {
 		if text := r.Lacks(r.ctx, r.span.since, r.span.until); text != "" {
 			// The missing part may have the table, so nothing suggests that its name is wrong.
@@ -200,6 +204,11 @@ func (r *run) gaps() (list []Note) {
 				"Their changes cannot be searched", setText(i.GTIDs.String()), timeText(i.Noticed)), true})
 		}
 	}
+	for _, g := range r.status.Gaps {
+		if r.endsAfter(g) && g.Ended(r.Binlog.Status().Files).After(from) {
+			list = append(list, Note{NoteGap, g.String() + ". These cannot be searched", true})
+		}
+	}
 	for _, h := range r.status.Histories {
 		if r.summary.From.After(h.End) || !r.summary.To.After(h.End) {
 			continue
@@ -212,6 +221,15 @@ func (r *run) gaps() (list []Note) {
 		}
 	}
 	return list
+}
+
+// endsAfter reports whether the range ends after the last transaction before a gap.
+func (r *run) endsAfter(g stream.PurgeGap) bool {
+	if !g.From.After(r.summary.To) {
+		return true
+	}
+	last, err := r.Binlog.Find(r.ctx, stream.Target{Position: g.From})
+	return r.req.Before == nil && (err != nil || r.span.until.After(last.Time))
 }
 
 // earlierXA returns a note if XA transactions were committed in the range, and prepared before it.
@@ -235,7 +253,11 @@ func (r *run) older() []Note {
 	first := st.Files[0]
 	number, _ := strconv.Atoi(first.Name[strings.LastIndexByte(first.Name, '.')+1:]) // a name ends with its number
 	if r.since.IsZero() && number == 1 && st.Purged.IsEmpty() {
-		return nil
+		if r.untilAt.File == "" || !r.oldest.IsZero() {
+			return nil
+		}
+		return []Note{{Code: NoteOldest, Text: fmt.Sprintf("the range ends at %s, before the first transaction. The "+
+			"binlog begins at %s", timeText(r.span.until), timeText(time.Unix(int64(first.Created), 0)))}}
 	}
 	text := fmt.Sprintf("the oldest binlog file, %s, begins at %s. Earlier transactions cannot be searched", first.Name,
 		timeText(time.Unix(int64(first.Created), 0)))

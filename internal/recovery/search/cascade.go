@@ -3,6 +3,7 @@ package search
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -44,9 +45,9 @@ func (r *run) cascadeFromParents(seen []lexer.TableName) []Note {
 		if k.OnDelete != "" {
 			of[n] = append(of[n], k)
 		} else if r.tables.Match(k.Schema, k.Table) && cmp.Or(r.last(n, true), r.last(n, false)) != nil {
-			hidden = []Note{{Code: NoteCascade, Text: fmt.Sprintf("the binlog lacks the rows that foreign keys "+
+			hidden = []Note{{NoteCascade, fmt.Sprintf("the binlog lacks the rows that foreign keys "+
 				"change, and the account at the source cannot see whether %s of %s does that. Grant it REFERENCES",
-				k.Name, k.Child())}}
+				k.Name, k.Child()), true}}
 		}
 	}
 	for _, n := range deleted {
@@ -71,6 +72,44 @@ func (r *run) cascadeFromParents(seen []lexer.TableName) []Note {
 		}
 	}
 	return hidden
+}
+
+// formerCascade returns at most one note about a foreign key that DDL has dropped after a change in the range. The
+// binlog does not say what the key was, so any table may have been its parent. Few updates change a key, so they count
+// only if nothing matches.
+func (r *run) formerCascade(seen []lexer.TableName) ([]Note, error) {
+	deleted, updated := r.unlisted(seen, scan.Delete), r.unlisted(seen, scan.Update)
+	if r.summary.Matches > 0 {
+		updated = nil
+	}
+	if len(deleted)+len(updated) == 0 {
+		return nil, nil
+	}
+	if err := r.readLaterOrNote(); err != nil {
+		return nil, err
+	}
+	ancestors := map[lexer.TableName]bool{{}: true}
+	for n := range r.hints.asked {
+		ancestors[folded(n.Schema, n.Table)] = true
+	}
+	for _, child := range slices.SortedFunc(maps.Keys(r.hints.unlinked), compareNames) {
+		drop := r.hints.unlinked[child]
+		if !ancestors[child] && !r.wants(child, drop.at) {
+			continue
+		}
+		for i, n := range slices.Concat(deleted, updated) {
+			if drop.at.After(r.last(n, i < len(deleted)).first) {
+				text := fmt.Sprintf("rows of %s have changed before %s dropped a constraint of %s. If that was a "+
+					"cascading foreign key, the binlog lacks the rows that it has changed", n, drop.name, child)
+				return []Note{{NoteCascade, text, true}}, nil
+			}
+		}
+	}
+	return nil, nil
+}
+
+func compareNames(a, b lexer.TableName) int {
+	return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Table, b.Table))
 }
 
 // unlisted returns the tables with deletes or updates in the range whose cascades the result could lack. It lacks

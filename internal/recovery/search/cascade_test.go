@@ -90,7 +90,7 @@ func TestCascadesFromParents(t *testing.T) {
 			says := slices.ContainsFunc(got.notes, func(n Note) bool {
 				return strings.Contains(n.Text, "d.parent. That may cascade to "+c.want)
 			})
-			if wanted := c.want != ""; says != wanted || got.Incomplete != wanted {
+			if wanted := c.want != ""; says != wanted || got.Incomplete != (wanted || c.rule == "") { // "" is hidden
 				t.Errorf("%+v, frames of %d: got %+v", c, frame, got.notes)
 			}
 		}

@@ -138,18 +138,18 @@ func (c *collector) matchesText(s *scan.Statement) bool {
 // executed handles a statement that is in the binlog instead of rows.
 func (c *collector) executed(e *scan.Event) {
 	effect := e.Statement.Effect()
-	c.defs.record(c.tx, effect)
+	c.record(c.tx, effect)
 	if effect.Kind == scan.DDL {
 		c.views = nil
 	}
 	for _, n := range effect.Tables {
-		c.hints.saw(n)
+		c.hints.saw(n).changes |= bitOf(effect.Kind)
 	}
-	wanted := (c.hasKind(effect.Kind) || effect.Unknown && effect.Kind.ChangesRows() && c.wantsRows()) &&
-		c.tables.touchedBy(effect)
+	touches := c.touches(effect, c.tx.Position)
+	wanted := touches && (c.hasKind(effect.Kind) || effect.Unknown && effect.Kind.ChangesRows() && c.wantsRows())
 	switch {
 	case !c.selected():
-	case !wanted && effect.Removes && c.hasKind(scan.Delete) && c.tables.touchedBy(effect):
+	case !wanted && effect.Removes && c.hasKind(scan.Delete) && touches:
 		c.noteRemoval(effect)
 	case c.statement != nil && (wanted || effect.Kind.ChangesRows()) && !c.matchesText(e.Statement):
 	case !wanted && effect.Kind.ChangesRows() && c.wantsRows():
@@ -179,7 +179,7 @@ func (c *collector) noteRemoval(effect scan.Effect) {
 		what = "TRUNCATE"
 	}
 	for _, n := range effect.Tables {
-		if c.tables.Match(n.Schema, n.Table) {
+		if c.wants(n, c.tx.Position) {
 			of = n.Schema + "." + cmp.Or(n.Table, "*")
 		}
 	}
@@ -264,7 +264,7 @@ func (c *collector) view(t *rows.Table) *view {
 			c.views, c.columns, c.operands = map[*rows.Table]*view{}, 0, 0
 		}
 		name := lexer.TableName{Schema: t.Schema, Table: t.Name}
-		v = &view{name: name, wanted: c.tables.Match(t.Schema, t.Name), table: t}
+		v = &view{name: name, wanted: c.wants(name, c.tx.Position), table: t}
 		v.activity = c.hints.saw(v.name)
 		if v.wanted {
 			c.setFilter(v)

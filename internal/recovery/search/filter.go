@@ -10,6 +10,7 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/binlog"
+	"kingbus/internal/storage/archive/tablelist"
 	"kingbus/internal/storage/scan"
 	"kingbus/internal/storage/stream"
 )
@@ -25,7 +26,8 @@ type Filter struct {
 	Until time.Time `json:"until,omitzero"`
 	// UntilSecondsAgo does the same for the time that was so long ago by kingbus's clock.
 	UntilSecondsAgo *float64 `json:"until_seconds_ago,omitempty"`
-	// Tables has patterns like shop.orders, shop.* or orders. Case does not matter.
+	// Tables has patterns like shop.orders, shop.* or orders. Case matters only between tables of the source that
+	// differ in nothing else. A search follows a table to its former names.
 	Tables []string `json:"tables,omitempty"`
 	// Kinds has some of insert, update, delete, truncate, ddl and other.
 	Kinds []string `json:"kinds,omitempty"`
@@ -62,6 +64,8 @@ type Request struct {
 	Around string `json:"around,omitempty"`
 	// PauseSeconds is the longest time between two commits that belong together, from 1 to 600. The default is 2.
 	PauseSeconds float64 `json:"pause_seconds,omitempty"`
+	// ByName selects tables only by the names that they had at each transaction, and ignores DDL after the range.
+	ByName bool `json:"-"`
 	// TimeLimit ends the search like Limit, after the part in which that time is over. The time for the
 	// binlog after the range does not count, so each search that continues another one advances.
 	TimeLimit time.Duration `json:"-"`
@@ -230,6 +234,30 @@ func ParseConnections(lists []string) (ids []uint32, _ error) {
 }
 
 func (f *filter) hasKind(k scan.Kind) bool { return len(f.kinds) == 0 || slices.Contains(f.kinds, k) }
+
+// rowKinds returns the kinds of rows events that can pass the filter.
+func (f *filter) rowKinds() (kinds tablelist.Changes) {
+	for _, kind := range []scan.Kind{scan.Insert, scan.Update, scan.Delete} {
+		if f.hasKind(kind) && (f.statement == nil || f.statement.rows) {
+			kinds |= bitOf(kind)
+		}
+	}
+	return kinds
+}
+
+// bitOf returns the bit for a change of rows, or 0.
+func bitOf(kind scan.Kind) tablelist.Changes {
+	switch kind {
+	case scan.Insert:
+		return tablelist.Inserts
+	case scan.Update:
+		return tablelist.Updates
+	case scan.Delete:
+		return tablelist.Deletes
+	default:
+		return 0
+	}
+}
 
 // needsRows reports whether only rows events can pass the filter.
 func (f *filter) needsRows() bool { return f.minRows > 0 || len(f.where) > 0 }

@@ -11,26 +11,20 @@ func (r *run) needs(f *scan.Frame) bool {
 	if r.named.wanted != nil || len(r.connections) > 0 || r.statement != nil && f.List.LongComment {
 		return true
 	}
-	var kinds tablelist.Changes
-	for kind, bit := range map[scan.Kind]tablelist.Changes{
-		scan.Insert: tablelist.Inserts, scan.Update: tablelist.Updates, scan.Delete: tablelist.Deletes,
-	} {
-		if r.hasKind(kind) && (r.statement == nil || r.statement.rows) {
-			kinds |= bit
-		}
-	}
+	kinds := r.rowKinds()
 	for name, changes := range f.Tables() {
-		if changes&kinds != 0 && r.tables.Match(name.Schema, name.Table) {
+		if changes&kinds != 0 && r.wants(name, f.From) {
 			return true
 		}
 	}
 	return r.needsDDL(f)
 }
 
-// needsDDL reports whether a statement in a frame may change a table that can match.
+// needsDDL reports whether a statement in a frame may change a table that can match, give it a name, or drop the
+// foreign key of one of its ancestors.
 func (r *run) needsDDL(f *scan.Frame) bool {
 	for s := range f.Statements() {
-		if r.tables.touchedBy(s.Effect()) {
+		if e := s.Effect(); r.touches(e, f.From) || !r.req.ByName && (len(e.Moves) > 0 || e.DropsConstraint) {
 			return true
 		}
 	}
@@ -42,6 +36,7 @@ func (r *run) skip(f *scan.Frame) error {
 	in := scan.Range{From: f.From, To: f.To}
 	for name, changes := range f.Tables() {
 		a := r.hints.saw(name)
+		a.changes |= changes
 		if changes&tablelist.CascadingDeletes != 0 {
 			a.deleted.skipped(in)
 		}
@@ -50,8 +45,9 @@ func (r *run) skip(f *scan.Frame) error {
 		}
 	}
 	for s := range f.Statements() {
-		for _, name := range s.Effect().Tables {
-			r.hints.saw(name)
+		e := s.Effect()
+		for _, name := range e.Tables {
+			r.hints.saw(name).changes |= bitOf(e.Kind)
 		}
 	}
 	if !f.First.IsZero() {

@@ -9,9 +9,11 @@ import (
 	"strings"
 
 	"kingbus/internal/base/input"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/mysql/schema"
+	"kingbus/internal/storage/archive/tablelist"
 	"kingbus/internal/storage/scan"
 )
 
@@ -33,19 +35,28 @@ type hints struct {
 	down   error // why the source is not asked, or nil
 	// unanswered says that cascades has not got the definition of a table that the source may have.
 	unanswered bool
+	// unlinked has the newest DDL that has dropped a constraint, by table in lower case.
+	unlinked map[lexer.TableName]alteration
+	// otherCase has a text for each table that is left out because of its case.
+	otherCase []string
 }
 
-// activity has the newest changes of a table whose cascades the binlog would lack.
-type activity struct{ deleted, updated newest }
+// activity has the kinds of changes of a table, and the newest ones whose cascades the binlog would lack.
+type activity struct {
+	changes          tablelist.Changes
+	deleted, updated newest
+}
 
 // newest is the newest change of one kind.
 type newest struct {
 	scan.Transaction
-	unread scan.Range // a skipped frame with a newer change, or zero
+	unread scan.Range      // a skipped frame with a newer change, or zero
+	first  binlog.Position // no such change that was seen is older
 }
 
 // skipped notes that a frame has such a change. It gets the newest frame first.
 func (n *newest) skipped(frame scan.Range) {
+	n.first = frame.From
 	if n.Position.File == "" && n.unread.From.File == "" {
 		n.unread = frame
 	}
@@ -68,25 +79,49 @@ func (h *hints) saw(name lexer.TableName) *activity {
 
 // add notes a rows event.
 func (a *activity) add(tx *scan.Transaction, e *scan.Event) {
+	a.changes |= bitOf(scan.Kind(e.Change))
 	last := &a.deleted
 	if e.Change == rows.Update {
 		last = &a.updated
 	}
-	if e.Change != rows.Insert && !e.Undone && rows.HidesCascades(e.Data, e.Table.MariaDB) &&
-		(last.Position.File == "" || tx.Position.After(last.Position)) {
+	if e.Change == rows.Insert || e.Undone || !rows.HidesCascades(e.Data, e.Table.MariaDB) {
+		return
+	}
+	if last.Position.File == "" || tx.Position.After(last.Position) {
 		last.Transaction = *tx
+	}
+	if last.first.File == "" || last.first.After(tx.Position) {
+		last.first = tx.Position
+	}
+}
+
+// record notes DDL that may have dropped a foreign key.
+func (h *hints) record(tx *scan.Transaction, e scan.Effect) {
+	if !e.DropsConstraint || len(e.Tables) == 0 {
+		return
+	}
+	if h.unlinked == nil {
+		h.unlinked = map[lexer.TableName]alteration{}
+	}
+	n := folded(e.Tables[0].Schema, e.Tables[0].Table)
+	if len(h.unlinked) >= maxSeen {
+		n = lexer.TableName{} // any table
+	}
+	if known, has := h.unlinked[n]; !has || tx.Position.After(known.at) {
+		h.unlinked[n] = alteration{tx.Position, nameOf(tx)}
 	}
 }
 
 // explanations returns the notes of the hints, at the end of a search.
-func (r *run) explanations() (list []Note) {
+func (r *run) explanations() (list []Note, err error) {
 	h := &r.hints
+	for _, text := range h.otherCase {
+		list = append(list, Note{Code: NoteCase, Text: text})
+	}
 	if h.misfit != "" {
 		list = append(list, Note{NoteValue, h.misfit, !h.fits && r.summary.Matches == 0})
 	}
-	seen := slices.SortedFunc(maps.Keys(h.seen), func(a, b lexer.TableName) int {
-		return cmp.Or(cmp.Compare(a.Schema, b.Schema), cmp.Compare(a.Table, b.Table))
-	})
+	seen := slices.SortedFunc(maps.Keys(h.seen), compareNames)
 	mayCascade := (r.hasKind(scan.Delete) || r.hasKind(scan.Update)) && (r.statement == nil || r.statement.rows) &&
 		slices.ContainsFunc(seen, func(n lexer.TableName) bool {
 			return cmp.Or(r.last(n, true), r.last(n, false)) != nil
@@ -108,10 +143,15 @@ func (r *run) explanations() (list []Note) {
 			list = append(list, r.cascades(names)...)
 		}
 	}
-	if mayCascade && !slices.ContainsFunc(list, func(n Note) bool { return n.Code == NoteCascade && n.Incomplete }) {
+	told := func(n Note) bool { return n.Code == NoteCascade && n.Incomplete }
+	if mayCascade && !slices.ContainsFunc(list, told) {
 		list = append(list, r.cascadeFromParents(seen)...)
 	}
-	return list
+	if !mayCascade || r.req.ByName || slices.ContainsFunc(list, told) {
+		return list, nil
+	}
+	former, err := r.formerCascade(seen)
+	return append(list, former...), err
 }
 
 // candidates returns the tables of the range that match. If none occurs, it returns those that the pattern may
@@ -119,7 +159,9 @@ func (r *run) explanations() (list []Note) {
 func (p tablePattern) candidates(seen []lexer.TableName) (names []lexer.TableName, occurs bool) {
 	var guesses []lexer.TableName
 	for _, n := range seen {
-		if (Tables{p}).Match(n.Schema, n.Table) {
+		if n.Table == "" { // a statement about a whole schema
+			occurs = occurs || p.schema.MatchString(n.Schema)
+		} else if (Tables{p}).Match(n.Schema, n.Table) {
 			names = append(names, n)
 		} else if p.schema.MatchString(n.Schema) {
 			guesses = append(guesses, lexer.TableName{Schema: n.Schema, Table: p.literal.Table})
@@ -127,11 +169,11 @@ func (p tablePattern) candidates(seen []lexer.TableName) (names []lexer.TableNam
 	}
 	switch {
 	case names != nil || p.literal.Table == "":
-		return names, names != nil
+		return names, occurs || names != nil
 	case guesses == nil && p.literal.Schema != "":
-		return []lexer.TableName{p.literal}, false
+		return []lexer.TableName{p.literal}, occurs
 	}
-	return slices.Compact(guesses), false
+	return slices.Compact(guesses), occurs
 }
 
 // namesSchema reports whether the pattern is the name of a schema in the range, and of no table there.
@@ -262,8 +304,8 @@ func (r *run) cascades(names []lexer.TableName) (list []Note) {
 			explains = r.hints.seen[n] != nil
 		}
 		if err != nil && explains && r.summary.Matches == 0 {
-			unknown = []Note{{Code: NoteCascade, Text: fmt.Sprintf("the binlog lacks the rows that foreign keys "+
-				"change, and it is unknown whether %s has any: %v", n, err)}}
+			unknown = []Note{{NoteCascade, fmt.Sprintf("the binlog lacks the rows that foreign keys "+
+				"change, and it is unknown whether %s has any: %v", n, err), true}}
 		}
 		for _, k := range parents {
 			if cause := r.cascadeCause(k); cause != "" {
@@ -329,7 +371,7 @@ func (r *run) changeOf(table lexer.TableName, column string) (m *Match, known bo
 		return r.report()
 	})
 	defer again.memory.close()
-	again.req = Request{Limit: 1, TimeLimit: r.req.TimeLimit, Filter: Filter{
+	again.req = Request{Limit: 1, ByName: true, TimeLimit: r.req.TimeLimit, Filter: Filter{
 		Tables: []string{table.Quoted()}, Kinds: []string{string(scan.Update)},
 		Where: []string{lexer.QuoteName(column) + " " + string(opChanged)}, Connections: r.req.Connections,
 	}}

@@ -41,7 +41,7 @@ func (n *Namer) Name(tx *scan.Transaction, e *scan.Event) (out Naming) {
 	if n.failed == nil {
 		out.Table, out.Why, n.failed = n.run.complete(tx, e)
 	}
-	last := n.run.defs.lastAltered(e.Table)
+	last := n.run.defs.lastAltered(e.Table, lineage{})
 	out.Altered = last.name != "" && last.at.After(tx.Position)
 	out.Late = errors.Is(n.failed, context.DeadlineExceeded)
 	switch {

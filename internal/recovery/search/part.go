@@ -53,12 +53,12 @@ func (p *part) add(it item, most int) {
 }
 
 // read returns what a range has. It reads the range again if DDL in it shows that the names of
-// columns were wrong for earlier transactions.
+// columns were wrong for earlier transactions, or that a table had another name.
 func (r *run) read(in scan.Range) (*part, error) {
 	for {
 		r.defs.begin()
 		p := r.newPart(in)
-		if err := r.fill(r.parts.Sieve, p); err != nil || !r.defs.misused {
+		if err := r.fill(r.parts.Sieve, p); err != nil || !r.settleRenames(in.From) && !r.defs.misused {
 			return p, err
 		}
 	}

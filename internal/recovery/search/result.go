@@ -107,7 +107,7 @@ type Statement struct {
 type Note struct {
 	// Code is one of oldest, gap, history, behind, xa, no_rows, no_statement, no_column, numbers,
 	// row_image, undecoded, hidden, no_table, no_gtid, no_connection, value, case, collation, removed, cascade,
-	// more_rows, around and more_notes. New codes may be added.
+	// renamed, filter, unseen, more_rows, around and more_notes. New codes may be added.
 	Code string `json:"code"`
 	Text string `json:"text"`
 	// Incomplete is true if matching transactions may be missing from the result.
@@ -132,10 +132,13 @@ const (
 	NoteNoGTID       = "no_gtid"       // the range lacks transactions that the request names
 	NoteNoConnection = "no_connection" // a transaction lacks the ID of its connection
 	NoteValue        = "value"         // a column cannot hold the value of a condition
-	NoteCase         = "case"          // rows differ from a condition only by case
+	NoteCase         = "case"          // rows or tables differ from the filter only by case
 	NoteCollation    = "collation"     // it is unknown how the server compares two values
 	NoteRemoved      = "removed"       // TRUNCATE or DDL may have removed rows
 	NoteCascade      = "cascade"       // a foreign key may have changed rows
+	NoteRenamed      = "renamed"       // a table has got another name, or the rows of another table
+	NoteFilter       = "filter"        // the server leaves some changes out of its binlog
+	NoteUnseen       = "unseen"        // DDL after the range may be missing
 	NoteMoreRows     = "more_rows"     // matching rows are counted, but not returned
 	NoteAround       = "around"        // the transactions around some matches are left out
 	NoteMore         = "more_notes"    // notes were left out

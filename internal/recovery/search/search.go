@@ -11,6 +11,7 @@
 //	part         the matches and notes of one part
 //	collector    the matching changes of one transaction
 //	definitions  names of columns from the source, and the DDL that makes them invalid
+//	renames      the former names of the searched tables
 //	rowFilter    the conditions for the rows of one table
 //	burster      what the connection of a match did around it
 //	hints        what can explain an empty result
@@ -61,6 +62,11 @@ type Searcher struct {
 	// Lacks is for a copy of the binlog, which cannot catch up. It returns a warning if the copy ends too early for
 	// a range of time, or "". A zero time leaves that side open. Optional.
 	Lacks func(ctx context.Context, since, until time.Time) string
+	// Unseen is for such a copy, too. It says why the server of Define may have DDL that the copy lacks, or returns "".
+	// Optional.
+	Unseen func(ctx context.Context) string
+	// Omits returns what the server leaves out of its binlog. Optional.
+	Omits func() Omissions
 	// Commits returns how many transactions Binlog has ever got. A search rests for each new one. Optional.
 	Commits func() uint64
 	// Memory is the node's budget. With little memory left, a search decodes less of huge rows. Optional.
@@ -104,6 +110,7 @@ type run struct {
 	summary   Summary
 	notes     notes
 	defs      definitions
+	renames   renames
 	later     later
 	named     named
 	hints     hints
@@ -136,6 +143,7 @@ func (s *Searcher) Run(ctx context.Context, req Request, values bool, emit func(
 	r.req, r.values = req, values
 	r.filter, _ = req.compile() // Check has returned the error
 	r.named, _ = parseNamed(req.GTIDs)
+	r.tables.distinguish(ctx, s, func(text string) { r.hints.otherCase = append(r.hints.otherCase, text) })
 	if req.AllRows {
 		r.req.Rows, r.memory.value = MaxRows, 2*r.memory.event // bytes are hexadecimal
 	}
@@ -144,6 +152,9 @@ func (s *Searcher) Run(ctx context.Context, req Request, values bool, emit func(
 		_ = r.report() // the next line fails, too
 	})
 	if err := r.begin(); err != nil {
+		return err
+	}
+	if err := r.beginRenames(); err != nil {
 		return err
 	}
 	if err := r.search(); err != nil {
@@ -244,6 +255,13 @@ func (r *run) deliver(p *part) error {
 		}
 	}
 	return r.sayFrom(p, p.From)
+}
+
+// record remembers the DDL that matters for earlier transactions.
+func (r *run) record(tx *scan.Transaction, e scan.Effect) {
+	r.defs.record(tx, e)
+	r.renames.record(tx, e)
+	r.hints.record(tx, e)
 }
 
 // open returns a reader for a range. It reports the progress, and leaves the CPU to commits.

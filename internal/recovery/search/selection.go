@@ -1,6 +1,7 @@
 package search
 
 import (
+	"context"
 	"fmt"
 
 	"kingbus/internal/mysql/rows"
@@ -19,6 +20,11 @@ type Selection struct {
 func (f Filter) Selection() (*Selection, error) {
 	compiled, err := f.compile()
 	return &Selection{filter: compiled}, err
+}
+
+// Distinguish makes the Selection tell tables apart by their case where a search of s does.
+func (s *Selection) Distinguish(ctx context.Context, as *Searcher) {
+	s.filter.tables.distinguish(ctx, as, func(string) {}) // that search has the notes
 }
 
 // Changes reports whether such a change of a table passes the filters for table and kind.

@@ -1,9 +1,13 @@
 package search
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/storage/scan"
@@ -16,10 +20,15 @@ type tablePattern struct {
 	schema, table *regexp.Regexp
 	text          string
 	literal       lexer.TableName // has "" for a part with wildcards
+	// other reports whether a table that differs from literal only in case is another table. It may be nil.
+	other func(lexer.TableName) bool
 }
 
 // String returns the pattern as it was written.
 func (p tablePattern) String() string { return p.text }
+
+// ansiQuoted matches a table with double quotes around one of its names or both, as with ANSI_QUOTES.
+var ansiQuoted = regexp.MustCompile(`^(?:(?:"[^".\x60]+"|[^".\x60]+)(?:\.|$)){1,2}$`)
 
 // ParseTables parses patterns like shop.orders, shop.*, or orders for a table in any schema. * and %
 // match any text, and ? one character. In backticks, they have no special meaning. A text may have
@@ -30,6 +39,9 @@ func ParseTables(texts []string) (tables Tables, err error) {
 			return nil, invalid("a pattern for tables has more than %d bytes", maxPattern)
 		}
 		for _, pattern := range items(text) {
+			if ansiQuoted.MatchString(pattern) {
+				pattern = strings.ReplaceAll(pattern, `"`, "`")
+			}
 			names := splitOutsideQuotes(pattern, '.')
 			if len(names) > 2 || slices.Contains(names, "") || strings.Count(pattern, "`")%2 != 0 {
 				return nil, invalid("%.80q is no table: write SCHEMA.TABLE, SCHEMA.* or TABLE, and put a name with a "+
@@ -41,7 +53,7 @@ func ParseTables(texts []string) (tables Tables, err error) {
 			}
 			schema, table := names[len(names)-2], names[len(names)-1]
 			literal := lexer.TableName{Schema: literalName(schema), Table: literalName(table)}
-			tables = append(tables, tablePattern{namePattern(schema), namePattern(table), pattern, literal})
+			tables = append(tables, tablePattern{namePattern(schema), namePattern(table), pattern, literal, nil})
 		}
 	}
 	return tables, nil
@@ -89,11 +101,36 @@ func namePattern(text string) *regexp.Regexp {
 	return regexp.MustCompile("(?is)^" + expr + "$")
 }
 
-// Match reports whether a table matches. Case does not matter. The table "" stands for all tables
-// of the schema.
+// distinguish makes case matter between the tables of the source that differ in nothing else. It asks the source only
+// when such a name occurs. say gets a text for each table that is left out.
+func (t Tables) distinguish(ctx context.Context, s *Searcher, say func(string)) {
+	for i, p := range t {
+		if p.literal.Table == "" || s.Spell == nil {
+			continue
+		}
+		spellings := sync.OnceValue(func() []lexer.TableName {
+			names, _ := s.Spell(ctx, p.literal.Table) // without them, both tables match
+			return names
+		})
+		told := map[lexer.TableName]bool{}
+		t[i].other = func(n lexer.TableName) bool {
+			typed := lexer.TableName{Schema: cmp.Or(p.literal.Schema, n.Schema), Table: p.literal.Table}
+			other := n != typed && slices.Contains(spellings(), typed) && slices.Contains(spellings(), n)
+			if other && !told[n] {
+				told[n] = true
+				say(fmt.Sprintf("%s does not match %s, because the source has both tables", p.text, n))
+			}
+			return other
+		}
+	}
+}
+
+// Match reports whether a table matches. Case does not matter, except after distinguish. The table "" stands for all
+// tables of the schema.
 func (t Tables) Match(schema, table string) bool {
 	return len(t) == 0 || slices.ContainsFunc(t, func(p tablePattern) bool {
-		return p.schema.MatchString(schema) && (table == "" || p.table.MatchString(table))
+		return p.schema.MatchString(schema) && (table == "" || p.table.MatchString(table) &&
+			(p.other == nil || !p.other(lexer.TableName{Schema: schema, Table: table})))
 	})
 }
 

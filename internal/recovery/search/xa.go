@@ -93,6 +93,16 @@ type later struct {
 // laterEvent is how many bytes of an event readLater looks at. It needs only the statements.
 const laterEvent = 1 << 20
 
+// readLaterOrNote is readLater for DDL that only may exist. Binlog that cannot be read then ends no search.
+func (r *run) readLaterOrNote() error {
+	err := r.readLater()
+	if err == nil || r.ctx.Err() != nil {
+		return err
+	}
+	return r.say("", Note{NoteUnseen, fmt.Sprintf("it is unknown whether a table was renamed or has lost a foreign key "+
+		"after the range: %v", err), true})
+}
+
 // readLater reads on to the present end of the binlog, and records DDL and the ends of XA transactions.
 func (r *run) readLater() error {
 	l := &r.later
@@ -119,7 +129,7 @@ func (r *run) readLater() error {
 		if err == nil {
 			err = eachEvent(reader, func(e *scan.Event) error {
 				if e.Statement != nil && !e.Statement.Comment {
-					r.defs.record(tx, e.Statement.Effect())
+					r.record(tx, e.Statement.Effect())
 				}
 				return nil
 			})

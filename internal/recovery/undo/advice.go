@@ -31,6 +31,7 @@ func offerNewTable(why, others string) *Offer {
 func (p *Plan) Refusal(req Request, searchCommand string) error {
 	const skip, why = "--skip-changed", "no script was written: rows were changed later"
 	others := "name the later transactions too, or " + p.useBackup()
+	const order = "If a later transaction is a mistake too, undo that one first, and then repeat this command. "
 	follows := p.RowsOverwritten() && !req.IncludeLater
 	switch back := slices.ContainsFunc(p.ChangedRows, func(r ChangedRow) bool { return r.Why == whyBack }); {
 	case follows && back:
@@ -46,12 +47,13 @@ func (p *Plan) Refusal(req Request, searchCommand string) error {
 		others = "See what has happened to a row with `" + searchCommand + " --where`. For all old tables, " +
 			p.useBackup()
 		if follows {
-			others = "To also undo the later changes, add " + IncludeLater + " instead. " + others
+			others = order + "To also undo the later changes, add " + IncludeLater + " instead. " + others
 		}
 		return offerNewTable("no script was written: all rows were changed later, or the mistake is undone already",
 			others)
 	case follows:
 		others = "add " + IncludeLater + " instead, which also undoes their later changes. Or " + others
+		return newOffer(why, "to undo only the other rows", skip, order+"For all rows, "+others)
 	}
 	return newOffer(why, "to undo only the other rows", skip, "For all rows, "+others)
 }

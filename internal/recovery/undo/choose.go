@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,18 +25,13 @@ func (j *job) choose(ctx context.Context, beginnings *spool) error {
 	if j.inversion != nil {
 		return j.chooseAll(ctx, add)
 	}
-	if j.Search.Lacks != nil { // later changes matter up to now, whatever the range of the filters is
-		if text := j.Search.Lacks(ctx, time.Time{}, time.Time{}); text != "" {
-			j.warn("%s", text)
-		}
-	}
 	if len(j.req.Transactions) == 0 {
 		return j.chooseMatches(ctx, add)
 	}
 	caughtUp := j.catchUp(ctx) == nil // otherwise, the transactions may be here all the same
 	all, err := j.locate(ctx)
 	if caughtUp && errors.Is(err, stream.ErrNotYet) {
-		return j.nothingMatches(err.Error(),
+		return j.nothingMatches(ctx, err.Error(),
 			j.ifNode("kingbus is not behind the source, so ", "")+"check the GTID or position with "+j.searchWith(""))
 	}
 	if j.Origin == FromFiles && (errors.Is(err, stream.ErrPurged) || errors.Is(err, stream.ErrNoFile)) {
@@ -56,7 +52,7 @@ func (j *job) choose(ctx context.Context, beginnings *spool) error {
 // chooseMatches adds the transactions that the filters match, and notes their range of time.
 func (j *job) chooseMatches(ctx context.Context, add func(binlog.Position) error) error {
 	var newest time.Time
-	return j.searcher().Run(ctx, search.Request{Filter: j.req.Filter}, true, func(l search.Line) error {
+	return j.searcher().Run(ctx, search.Request{Filter: j.req.Filter, ByName: true}, true, func(l search.Line) error {
 		switch {
 		case l.Match != nil && l.Match.Time.After(newest):
 			newest = l.Match.Time
@@ -102,8 +98,8 @@ func (j *job) searched(l search.Line, add func(binlog.Position) error) error {
 	switch {
 	case l.Progress != nil:
 		return j.report(Progress{PhaseSearch, l.Progress.Done, l.Progress.Total})
-	case l.Note != nil && l.Note.Code == search.NoteBehind && j.Origin == FromArchive:
-		j.warn("%s", l.Note.Text) // the archive may be all that is left
+	case l.Note != nil && (l.Note.Code == search.NoteFilter || l.Note.Code == search.NoteUnseen),
+		l.Note != nil && l.Note.Code == search.NoteBehind && j.Origin == FromArchive: // see doubtUnread
 	case l.Note != nil && l.Note.Code == search.NoteCascade:
 		j.warn("%s", l.Note.Text) // the last pass refuses the cascades of the chosen changes
 	case l.Note != nil && l.Note.Incomplete && l.Note.Code == search.NoteBehind:
@@ -135,9 +131,26 @@ func (j *job) searched(l search.Line, add func(binlog.Position) error) error {
 	return nil
 }
 
-// nothingMatches returns the refusal for a request without rows. The warnings so far may have the cause.
-func (j *job) nothingMatches(why, next string) error {
-	return &Refusal{Why: strings.Join(append([]string{why}, j.plan.Warnings...), "; "), Next: next}
+// nothingMatches returns the refusal for a request without rows. The warnings so far may have the cause, and so may
+// what the binlog lacks.
+func (j *job) nothingMatches(ctx context.Context, why, next string) error {
+	return &Refusal{Why: strings.Join(slices.Concat([]string{why}, j.plan.Warnings, j.unread(ctx)), "; "), Next: next}
+}
+
+// unread says why the binlog may lack changes that the server has got since the mistake.
+func (j *job) unread(ctx context.Context) (reasons []string) {
+	if j.Search.Unseen != nil {
+		if why := j.Search.Unseen(ctx); why != "" {
+			reasons = append(reasons, "the newest transactions may be missing: "+why)
+		}
+	}
+	if j.unasked != nil {
+		reasons = append(reasons, fmt.Sprintf("the newest transactions may be missing: %v", j.unasked))
+	}
+	if j.Search.Omits != nil {
+		reasons = append(reasons, j.Search.Omits().Reasons()...)
+	}
+	return reasons
 }
 
 // catchUp waits until the node has all transactions of the source.
@@ -157,8 +170,6 @@ func (j *job) end(ctx context.Context) (binlog.Position, error) {
 			j.whenCaughtUp(),
 		}
 	}
-	if err != nil {
-		j.warn("the newest transactions may be missing: %v. The script checks all rows when it runs", err)
-	}
+	j.unasked = err
 	return j.Search.Binlog.Brief().End, nil
 }

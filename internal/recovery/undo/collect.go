@@ -76,7 +76,7 @@ func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 		return err
 	}
 	if c.next.File == "" {
-		return j.nothingMatches("no transaction matches",
+		return j.nothingMatches(ctx, "no transaction matches",
 			"check the names of the tables, and look for the mistake with "+j.searchWith("")+" and fewer filters")
 	}
 	if c.in, err = scan.Open(ctx, &scan.Sieve{Binlog: j.Search.Binlog, Needs: c.needs}, c.next); err != nil {
@@ -95,7 +95,7 @@ func (j *job) collect(ctx context.Context, beginnings *spool) (err error) {
 	})
 	for {
 		if c.tx, err = c.in.Next(); errors.Is(err, io.EOF) || err == nil && c.missed() {
-			if err := c.finish(); err != nil {
+			if err := c.finish(ctx); err != nil {
 				return err
 			}
 			return c.watcher.finish(ctx)
@@ -307,7 +307,7 @@ func (c *collector) unknownRows() {
 	}
 }
 
-func (c *collector) finish() error {
+func (c *collector) finish(ctx context.Context) error {
 	if c.next.File != "" {
 		return &Refusal{
 			fmt.Sprintf("no transaction begins at %s", c.next),
@@ -325,7 +325,7 @@ func (c *collector) finish() error {
 		c.void[xa.name] = true
 	}
 	if c.rows == 0 {
-		return c.nothingMatches("the transactions have no row changes that match",
+		return c.nothingMatches(ctx, "the transactions have no row changes that match",
 			"look at them with "+c.searchWith(""))
 	}
 	if err := c.checkFollowed(); err != nil {
@@ -336,10 +336,7 @@ func (c *collector) finish() error {
 			"transactions without filters", c.kept[table], table)
 	}
 	c.doubtSplits()
-	if c.hasGap() {
-		c.doubt(DoubtGap, "the source has later transactions that this binlog lacks, so later changes cannot all be "+
-			"named. If they have renamed or reordered columns, the script writes values into the wrong ones")
-	}
+	c.doubtUnread(ctx)
 	if c.statements > 0 {
 		c.warn("%s and maybe other later transactions lack full row images, so the rows that they have "+
 			"changed cannot be named. The script checks all rows when it runs", c.statement)
@@ -347,9 +344,26 @@ func (c *collector) finish() error {
 	return nil
 }
 
+// doubtUnread adds a doubt for each reason why later transactions may be missing. The script checks its rows when it
+// runs, but it cannot notice that two columns of one type have changed places.
+func (c *collector) doubtUnread(ctx context.Context) {
+	if c.inversion != nil { // the caller has given all transactions
+		return
+	}
+	reasons := c.unread(ctx)
+	if c.hasGap() {
+		reasons = append(reasons, "the source may have later transactions that this binlog lacks")
+	}
+	for _, why := range reasons {
+		c.doubt(DoubtGap, "%s. So later changes cannot all be named. If later DDL has renamed or reordered columns, "+
+			"the script writes values into the wrong ones", why)
+	}
+}
+
 // hasGap reports whether the source got transactions after the first chosen one that are in no binlog file.
 func (c *collector) hasGap() bool {
 	imported := func(i stream.Import) bool { return i.Noticed.After(c.plan.First.Committed) }
 	missed := func(h history.History) bool { return !h.Missing.IsEmpty() && !c.first.After(h.End) }
-	return slices.ContainsFunc(c.status.Imports, imported) || slices.ContainsFunc(c.status.Histories, missed)
+	return slices.ContainsFunc(c.status.Imports, imported) || slices.ContainsFunc(c.status.Histories, missed) ||
+		c.status.Gaps.Between(c.first, c.status.End)
 }

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/rows"
 	"kingbus/internal/storage/scan"
@@ -17,6 +19,9 @@ func (c *collector) event(ctx context.Context, e *scan.Event) error {
 	name := lexer.TableName{Schema: e.Table.Schema, Table: e.Table.Name}
 	wanted := c.isChosen && c.selection.Changes(e.Table, e.Change)
 	followed := c.follower.begin(c.tables[name], wanted && c.passes)
+	if (wanted || c.tables[name] != nil) && e.Table.MariaDB && e.Change == rows.Update && !e.Cut() {
+		e = c.filled(e)
+	}
 	if wanted {
 		if !c.known {
 			return &Refusal{
@@ -48,6 +53,18 @@ func (c *collector) event(ctx context.Context, e *scan.Event) error {
 		return nil //nolint:nilerr // the script checks these rows
 	}
 	return c.otherEvent(ctx, s, e)
+}
+
+// filled returns an update with whole images, if its own ones only lack the unchanged values.
+func (c *collector) filled(e *scan.Event) *scan.Event {
+	data, err := rows.Filled(e.Data, e.Checksum, e.Table, c.maxEvent())
+	if err != nil || &data[0] == &e.Data[0] { // whoever reads the rows reports the error
+		return e
+	}
+	whole := *e
+	whole.Data = data
+	whole.Header, _ = binlog.ParseHeader(data) // Filled has written it
+	return &whole
 }
 
 // otherEvent handles an event whose changes stay.
@@ -108,6 +125,12 @@ func (c *collector) chosenEvent(ctx context.Context, t *table, e *scan.Event) er
 	}
 	wanted, all, err := c.countRows(s, e)
 	if errors.Is(err, errNotFull) {
+		if since, _ := c.names(ctx).Since(e); slices.ContainsFunc(s.stored, func(i int) bool {
+			added := func(name string) bool { return strings.EqualFold(name, t.def.Columns[i].Name) }
+			return slices.ContainsFunc(since.Added, added)
+		}) { // the event has as many columns as the table, because MariaDB had a hidden one for a unique key
+			return c.refuseAltered("%s was altered since: it has got a column, and has lost a hidden one", t)
+		}
 		why := fmt.Sprintf("%s lacks columns of %s, because binlog_row_image was not FULL", c.txName(), t)
 		if c.follower != nil && !c.follower.selected {
 			return &Refusal{why + ". It may have changed the same rows later", withoutFollowing}

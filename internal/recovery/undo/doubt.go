@@ -11,7 +11,7 @@ import (
 
 // Doubt is a reason why a script may give wrong rows.
 type Doubt struct {
-	// Code is one of groups, split, connection, removed, partial, check, trigger, gap and added. New codes may be
+	// Code is one of groups, split, connection, removed, partial, check, trigger, gap, added and value. New codes may be
 	// added.
 	Code string `json:"code"`
 	Text string `json:"text"`
@@ -28,6 +28,7 @@ const (
 	DoubtTrigger    = "trigger"    // a later trigger would miss the undo
 	DoubtGap        = "gap"        // the binlog lacks later transactions, which may have moved columns
 	DoubtAdded      = "added"      // the script would miss a write to a column that is newer than the mistake
+	DoubtValue      = "value"      // a new table would get a value that the binlog does not describe
 	// DoubtBack accepts the conflicts of rows that were changed, and changed back. Plan.ChangedRows lists those.
 	DoubtBack = "back"
 )
@@ -35,14 +36,16 @@ const (
 // DoubtCodes has the values for Request.Despite.
 var DoubtCodes = []string{
 	DoubtGroups, DoubtSplit, DoubtConnection, DoubtRemoved, DoubtPartial, DoubtCheck, DoubtTrigger, DoubtGap,
-	DoubtAdded, DoubtBack,
+	DoubtAdded, DoubtBack, DoubtValue,
 }
 
-// doubt adds a doubt to the plan. It is only a warning if the request accepts it, or undoes nothing.
+// doubt adds a doubt to the plan. It is only a warning if the request accepts it. A new table undoes nothing, so only
+// doubts about its values count, and about the names of its columns if those are from a present definition.
 func (j *job) doubt(code, format string, args ...any) {
 	d := Doubt{code, fmt.Sprintf(format, args...)}
+	harmless := j.req.NewTable && code != DoubtValue && (code != DoubtGap || !j.copier.defined)
 	switch {
-	case slices.Contains(j.req.Despite, code) || j.req.NewTable || j.inversion != nil:
+	case slices.Contains(j.req.Despite, code) || harmless || j.inversion != nil:
 		j.warn("%s", d.Text)
 	case len(j.plan.Doubts) < maxListed && !slices.Contains(j.plan.Doubts, d):
 		j.plan.Doubts = append(j.plan.Doubts, d)

@@ -30,6 +30,10 @@ func TestDoubtGap(t *testing.T) {
 		end := binlog.Position{File: scantest.Name(file), Pos: uint64(len(files[file]))}
 		return stream.Status{Histories: history.List{{Number: 2, End: end, Missing: lost}}}
 	}
+	purgedAfter := func(file int) stream.Status {
+		end := missedAfter(file).Histories[0].End
+		return stream.Status{Gaps: stream.PurgeGaps{{From: end, At: end}}}
+	}
 	for name, c := range map[string]struct {
 		status stream.Status
 		want   bool
@@ -38,6 +42,8 @@ func TestDoubtGap(t *testing.T) {
 		"an earlier import": {imported(committed - 9), false},
 		"a later one":       {imported(committed + 9), true},
 		"an earlier loss":   {missedAfter(0), false},
+		"an earlier purge":  {purgedAfter(0), false},
+		"a later purge":     {purgedAfter(1), true},
 		"a later loss":      {missedAfter(1), true},
 	} {
 		req := Request{Transactions: []string{gtid.UUID{1}.String() + ":1"}, DryRun: true}

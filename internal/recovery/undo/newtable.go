@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
@@ -23,6 +24,8 @@ type copier struct {
 	byMap  map[string]*newTable // by the TABLE_MAP event, since the last DDL
 	all    []*newTable
 	insert []byte
+	// defined means that a present definition has named some columns.
+	defined bool
 }
 
 // newTable is a table that the script creates.
@@ -32,10 +35,17 @@ type newTable struct {
 	options string // the same
 	wants   func(*rows.Reader) (matches, known bool)
 	plan    TablePlan
+	// why says why the present definition is not valid. doubted has the columns that have a doubt already.
+	why     string
+	doubted []int
 }
 
 func (t *newTable) sql() string {
 	return lexer.QuoteName(t.plan.Schema) + "." + lexer.QuoteName(t.plan.Name)
+}
+
+func (t *newTable) columnName(i int) string {
+	return cmp.Or(t.layout.Columns[i].Name, fmt.Sprintf("column_%d", i+1))
 }
 
 // copyRows writes the script and the plan for Request.NewTable.
@@ -67,15 +77,13 @@ func (c *copier) tableFor(ctx context.Context, tx *scan.Transaction, e *scan.Eve
 		c.warn("the old columns of %s are named column_1, column_2 and so on, in their order at that time: the "+
 			"source has not logged their names (binlog_row_metadata=FULL), and %s", of, named.Why)
 	}
-	t := &newTable{layout: layout, wants: c.selection.Rows(layout), plan: TablePlan{Schema: layout.Schema}}
+	c.defined = c.defined || layout.Named() && !e.Table.Named()
+	t := &newTable{layout: layout, why: named.Why, wants: c.selection.Rows(layout)}
+	t.plan.Schema = layout.Schema
 	t.options = c.encryption(ctx, named)
 	for i := range layout.Columns {
 		column := &layout.Columns[i]
-		name := cmp.Or(column.Name, fmt.Sprintf("column_%d", i+1))
-		t.columns += ", " + lexer.QuoteName(name) + " " + columnType(column) + " NULL"
-		if isList(column) && column.Members == nil {
-			c.warn("%s of %s is an ENUM or SET, and the binlog has only the numbers of its members", name, of)
-		}
+		t.columns += ", " + lexer.QuoteName(t.columnName(i)) + " " + columnType(column) + " NULL"
 	}
 	name := fmt.Sprintf("%.36s_undo_%s", layout.Name, c.plan.First.Committed.UTC().Format("20060102_150405"))
 	t.plan.Name = name
@@ -153,23 +161,44 @@ func (c *copier) appendValues(t *newTable, image *rows.Image) (err error) {
 		c.insert = append(c.insert, ',')
 		switch {
 		case cell.Absent:
-			c.warn("the binlog lacks values of %s, so they are NULL in %s", column.Label(i), t.plan.Name)
+			c.doubtValue(t, i, "gets NULL where the binlog lacks the value, because binlog_row_image was not FULL")
 			cell = rows.Cell{Null: true}
 		case cell.Null:
 		case isList(&column) && column.Members != nil:
 			c.insert = append(c.insert, textLiteral(column.Value(cell).Text)...)
 			continue
-		case column.Type == rows.TypeString && column.Charset == nil:
-			column.Type = rows.TypeVarchar // the bytes as they are, without padding
+		case isList(&column):
+			c.doubtValue(t, i, "gets the numbers of an ENUM or SET. If its members have changed since, these numbers "+
+				"mean other members when they are copied back")
+		case columnType(&column) == "LONGBLOB" && column.Charset == nil:
+			if slices.ContainsFunc(cell.Raw, func(b byte) bool { return b >= utf8.RuneSelf }) {
+				c.doubtValue(t, i, "gets bytes in an unknown character set. If the column has been converted since, "+
+					"they mean other characters when they are copied back")
+			}
+			if column.Type == rows.TypeString {
+				column.Type = rows.TypeVarchar // the bytes as they are, without padding
+			}
 		case integerTypes[column.Type] != "" && column.Value(cell).Inexact != "":
-			c.warn("%s has negative numbers in %s. If the column was UNSIGNED, which the binlog does not say, add "+
-				"2^%d to them", column.Label(i), t.plan.Name, 8*len(cell.Raw))
+			c.doubtValue(t, i, fmt.Sprintf("gets negative numbers. If the column was UNSIGNED, add 2^%d to them",
+				8*len(cell.Raw)))
 			column.Sign = rows.Signed
 		}
 		c.insert, err = column.AppendLiteral(c.insert, cell)
 	}
 	c.insert = append(c.insert, ')')
 	return err
+}
+
+// doubtValue adds a doubt about a column, once.
+func (c *copier) doubtValue(t *newTable, column int, what string) {
+	if slices.Contains(t.doubted, column) {
+		return
+	}
+	t.doubted = append(t.doubted, column)
+	if t.why != "" && !t.layout.Named() {
+		what += ". The source has not logged more (binlog_row_metadata=FULL), and " + t.why
+	}
+	c.doubt(DoubtValue, "%s of %s %s", t.columnName(column), t.plan.Name, what)
 }
 
 // finish writes the script. Each packet checks that those before it have succeeded. So no row goes into a
@@ -215,7 +244,7 @@ func (c *copier) finish(ctx context.Context) error {
 	}
 	c.warn("the script undoes nothing: it creates new tables. They have each row as it was before an update or " +
 		"a delete, or after an insert")
-	c.plan.Complete = true
+	c.plan.Complete = len(c.plan.Doubts) == 0
 	return c.emit(Line{Plan: &c.plan})
 }
 

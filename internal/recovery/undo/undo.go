@@ -117,6 +117,7 @@ func (u *Undoer) newJob(req Request, emit func(Line) error) *job {
 
 func (j *job) run(ctx context.Context) error {
 	ctx = schema.WithSharedScans(ctx)
+	j.selection.Distinguish(ctx, j.Search)
 	client := j.Search.Memory.Client()
 	defer client.Close()
 	client.SetAccount("(undo)")
@@ -179,6 +180,9 @@ type job struct {
 	emit      func(Line) error
 	reported  time.Time
 	plan      Plan
+
+	// unasked says why the source has not confirmed the end of the binlog, or is nil.
+	unasked error
 
 	oldest binlog.Position // where the first chosen transaction begins
 	namer  *search.Namer   // knows the DDL from there on; nil until it is needed

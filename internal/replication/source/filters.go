@@ -2,15 +2,18 @@ package source
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
 	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/storage/stream"
 )
 
 // Filters shares the source's binlog filter between the nodes. The query for the filter waits behind a commit that
@@ -74,6 +77,19 @@ func (f *Filters) Add(ctx context.Context, c instance.Conn, s *instance.State, i
 		f.note("", &filterReport{serverOf(s), started, s.Filter})
 	}
 	return nil
+}
+
+// Of returns the filter that the nodes have last read from a source, or "".
+func (f *Filters) Of(source stream.Source) instance.Filter {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var newest filterReport
+	for _, r := range f.nodes {
+		if strings.HasPrefix(r.Server, fmt.Sprint(source.ServerID, "/")) && r.Started > newest.Started {
+			newest = *r
+		}
+	}
+	return newest.Filter
 }
 
 // serverOf identifies a server. MariaDB has no server_uuid.

@@ -130,11 +130,8 @@ func mariaPlan(f *facts, s standing, maxAsk uint64) (plan, error) {
 			return plan{}, lostHistory(s.at, gtid.FromBinlogState([]gtid.GTID{g}))
 		}
 	}
-	if !there && !s.renumbered && precedes(s.at.File, oldest) {
-		p = plan{at: binlog.Position{File: oldest, Pos: binlog.MagicSize}, ask: binlog.MagicSize}
-		p.lost = fmt.Sprintf("the source has purged its files from %s on; kingbus has all their transactions, "+
-			"and continues with %s", s.at, oldest)
-		return p, nil
+	if p.purged = !there && precedes(s.at.File, oldest); p.purged && !s.renumbered {
+		return planAfterPurge(s.at, oldest), nil
 	}
 	p.lost = fmt.Sprintf("the source's binlog files, from %s on, do not continue the file %s that kingbus has read; "+
 		"kingbus has all transactions from before them, continues by GTID, and numbers its own files",

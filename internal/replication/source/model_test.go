@@ -186,6 +186,8 @@ func (l *modelLink) Import(context.Context, gtid.Set, gtid.Set) error {
 	return errors.New("the model has no imports")
 }
 
+func (l *modelLink) NoteGap(context.Context) error { return nil }
+
 func (l *modelLink) Applied() (binlog.Position, <-chan struct{}) {
 	l.m.mu.Lock()
 	defer l.m.mu.Unlock()

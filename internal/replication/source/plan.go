@@ -139,9 +139,10 @@ type plan struct {
 	// newFiles means that the source's files do not continue those that the stream has read. The stream
 	// begins its next file, and numbers its files itself from then on.
 	newFiles bool
-	// lost is a warning for the log: the source no longer has a file, or the rest of one. No
-	// transaction that the stream needs was in it.
-	lost string
+	// lost is a warning for the log: the source no longer has a file, or the rest of one. The GTIDs show no
+	// transaction that the stream needs there. purged means that the source has purged it.
+	lost   string
+	purged bool
 	// imported are GTIDs to adopt once the source has proved that it has the stream's current file.
 	imported gtid.Set
 }
@@ -451,12 +452,16 @@ func resumePlan(f *facts, s standing) (plan, error) {
 			Action: restoreFiles,
 		}
 	}
-	// The stream has all transactions that the source has purged (checkPurged), and with them
-	// everything from before the oldest file. So no transaction is missing.
-	p.at = binlog.Position{File: oldest, Pos: binlog.MagicSize}
-	p.lost = fmt.Sprintf("the source has purged its files from %s on; kingbus has all their transactions, "+
-		"and continues with %s", at, oldest)
-	return p, nil
+	return planAfterPurge(at, oldest), nil // checkPurged has shown that the stream has all GTIDs from before it
+}
+
+// planAfterPurge returns the plan that continues with the oldest file, if the source has purged a position.
+func planAfterPurge(at binlog.Position, oldest string) plan {
+	return plan{
+		at: binlog.Position{File: oldest, Pos: binlog.MagicSize}, ask: binlog.MagicSize, purged: true,
+		lost: fmt.Sprintf("the source has purged its files from %s on; kingbus has all their GTIDs, and continues "+
+			"with %s", at, oldest),
+	}
 }
 
 // beginsAfter reports whether the source's files begin after all transactions that the stream has. So

@@ -115,6 +115,11 @@ func (s *session) run(ctx context.Context) (err error) {
 	if pl, err = s.finalPlan(ctx, f, here, resume); err != nil {
 		return err
 	}
+	if pl.purged && (s.cfg.Waited == nil || !s.cfg.Waited(f.id())) {
+		if err := link.NoteGap(ctx); err != nil {
+			return err
+		}
+	}
 	r := receiver{
 		link: link, plan: pl, types: resume.Types, newest: resume.Newest, checksum: checksum,
 		run: run{buffer: link.Buffer}, until: until,

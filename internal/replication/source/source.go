@@ -75,6 +75,8 @@ type Config struct {
 	Managed func(uuid string) bool
 	// Partial reports whether a server has replicated with table grants. It may be nil.
 	Partial func(uuid string) bool
+	// Waited reports whether a server has confirmed commits only after kingbus had them. It may be nil.
+	Waited func(uuid string) bool
 	// SkipFiles is stream.Stream.SkipFiles. It may be nil.
 	SkipFiles func(ctx context.Context) error
 
@@ -187,6 +189,7 @@ type Link interface {
 	LearnFormat(ev []byte)
 	Rotate(ctx context.Context, name, sourceName string) error
 	Import(ctx context.Context, gtids, before gtid.Set) error
+	NoteGap(ctx context.Context) error
 	Buffer() []byte
 	Append(ctx context.Context, run []byte, sum *stream.Summary) error
 	// Watched reports whether a reader on any node waits for transactions.

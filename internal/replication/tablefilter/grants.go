@@ -26,7 +26,7 @@ func NewGrants(tables []lexer.TableName, ignoreCase bool) Grants {
 		if g.databases[database] == nil {
 			g.databases[database] = map[string]bool{}
 		}
-		for _, name := range []string{table, "_" + table + "_gho", "_" + table + "_new", scan.RestoreCopy(table)} {
+		for _, name := range append(scan.CopyNames(table), table) {
 			g.databases[database][name] = true
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"kingbus/internal/mysql/sql"
 )
 
-// Who compares suspect tables.
+// The values of the variable that says whether the leader or the timer compares suspect tables.
 const (
 	CompareByLeader = "leader"
 	// CompareByTimer keeps the password for backups out of the cluster.

@@ -22,6 +22,7 @@ const (
 	relayLog      = "max_relay_log_size"
 	relaySize     = "8388608"
 	connectErrors = "max_connect_errors = 1000000"
+	fullMetadata  = health.RowMetadata + " = FULL"
 	header        = "# Written once by `kingbus server install`. You may edit this file.\n"
 )
 
@@ -33,6 +34,7 @@ var durable = []string{
 // withoutRestart are the variables that this package or prepare also sets at the running server.
 var withoutRestart = []string{
 	relayLog, "sync_binlog", "innodb_flush_log_at_trx_commit", "max_connect_errors", "slave_parallel_threads",
+	health.RowMetadata,
 }
 
 // plan has the changes, in the order of apply.
@@ -192,6 +194,9 @@ func (p *plan) mariaLines(isNew bool) (lines []string) {
 	_, hasThreads := p.now.Last("slave_parallel_threads") // the first run before a copy may not know the domains
 	if !hasThreads && (isNew || p.BeforeCopy && !p.inCluster.managed()) && p.mayApplyInParallel() {
 		lines = append(lines, "slave_parallel_threads = 16")
+	}
+	if _, set := p.now.Last(health.RowMetadata); !set && p.running(health.RowMetadata) == "FULL" { // by prepare
+		lines = append(lines, fullMetadata)
 	}
 	// A replica may have got read_only by SET GLOBAL, and must not lose it at its first restart.
 	if isNew && !p.BeforeCopy && len(p.channels()) > 0 && p.state.ReadOnly {

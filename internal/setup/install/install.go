@@ -160,7 +160,8 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 
 // Adds reports whether Run would give a MariaDB all of some lines, which prepare asks for.
 func Adds(lines []string) bool {
-	ours := slices.Concat(durable, health.MariaConfiguration(), health.MariaStartOptions(), []string{connectErrors})
+	ours := slices.Concat(durable, health.MariaConfiguration(), health.MariaStartOptions(),
+		[]string{connectErrors, fullMetadata})
 	other := func(line string) bool {
 		name, _, _ := strings.Cut(line, " = ")
 		return !slices.Contains(ours, line) && !slices.Contains([]string{"log_bin", "ssl_cert", "ssl_key"}, name)

@@ -121,6 +121,9 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 			return nil, err
 		}
 	}
+	if err := p.checkRowMetadata(); err != nil {
+		return nil, err
+	}
 	p.lookAtBackupPassword(ctx)
 	p.plan()
 	return p, nil
@@ -134,6 +137,7 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 func (p *Plan) plan() {
 	src := p.source()
 	p.Source = src.Name
+	p.planRowMetadata()
 	for _, s := range p.servers {
 		p.planSettings(s)
 		p.planConnectErrors(s)

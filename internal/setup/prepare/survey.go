@@ -50,6 +50,8 @@ type Options struct {
 	// FollowOnly changes nothing at the servers except the accounts. A managed service implies it.
 	FollowOnly          bool
 	NoSemiSync, NoClone bool
+	// FullRowMetadata sets binlog_row_metadata=FULL on all servers. Otherwise, the replicas get the source's value.
+	FullRowMetadata bool
 	// Rewind also grants the privileges for a rewind. View.Rewinds implies it.
 	Rewind bool
 	// ResetPasswords gives these accounts their passwords where they exist with other ones.

@@ -129,3 +129,14 @@ func (a *Archive) states(ctx context.Context, folder string, most int) (names []
 	}
 	return names, nil
 }
+
+// Receipt is the leader's reply to a request for an upload.
+type Receipt struct {
+	// ClusterID and Generation are those of the Owner as which the leader writes.
+	ClusterID  uint64 `json:"cluster_id,string"`
+	Generation int    `json:"generation"`
+	// End is a position up to which the archive has all binlog that the cluster had at the request.
+	End binlog.Position `json:"end"`
+	// Unconfirmed says why the source may have confirmed further commits by then. It is missing if it has not.
+	Unconfirmed string `json:"unconfirmed,omitempty"`
+}

@@ -47,8 +47,9 @@ type Effect struct {
 	Database string
 	// Moves has the renamed tables, and those that exchange or convert a partition.
 	Moves []Move
-	// Renames means that the Moves are whole tables, and not partitions.
-	Renames bool
+	// Renames means that the Moves are whole tables, and not partitions. OnlyRenames means that the statement does
+	// nothing else.
+	Renames, OnlyRenames bool
 	// Tables has the tables that the statement names as its targets. For a join, it has all that take
 	// part. Triggers, views and stored functions can make a statement change rows of further tables.
 	Tables []lexer.TableName
@@ -264,7 +265,11 @@ func (p *parser) definition(verb string) {
 			p.Alter = alter(*p)
 		}
 		if verb != "CREATE" {
+			const longestRename = 5 // RENAME TO schema . table
+			only := verb == "RENAME" || p.IsWord(0, "RENAME") && p.Look(longestRename).Kind == lexer.EOF &&
+				!slices.ContainsFunc(p.Tokens[p.At:], func(t lexer.Token) bool { return t.Text == "," })
 			p.furtherTables(verb, first)
+			p.OnlyRenames = only && p.Renames
 		}
 	case "INDEX":
 		p.Alter = new(Alter)

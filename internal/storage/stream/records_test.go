@@ -19,6 +19,7 @@ func TestRecords(t *testing.T) {
 	formattest.Check[uint32](t, formats.Setting, OwnFilesKey)
 	formattest.Check[gtid.Set](t, formats.Setting, RecoveredKey)
 	formattest.Check[Imports](t, formats.Setting, ImportsKey)
+	formattest.Check[PurgeGaps](t, formats.Setting, GapsKey)
 }
 
 // TestSettingsDuringUpgrade: the log of a cluster of format 3 never gets a field of format 5.

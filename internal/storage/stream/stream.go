@@ -642,6 +642,8 @@ type Status struct {
 	// They are neither in Executed nor in Purged.
 	Imports  Imports
 	Imported gtid.Set
+	// Gaps are the places at which the source has purged files that kingbus had not read.
+	Gaps PurgeGaps
 	// Rewinds has the GTIDs that rewinds have removed from servers.
 	Rewinds history.Rewinds
 	// Executed and Purged describe the newest of the Histories. Earlier has those of its purged
@@ -726,6 +728,7 @@ func (s *Stream) Status() Status {
 		out.InFile = st.files[n-1].added.SIDs()
 	}
 	out.Imports, out.Imported = st.imports()
+	out.Gaps = parseGaps(st.settings.Values[GapsKey])
 	out.Rewinds = history.Rewinds(st.settings.Values[history.RewoundKey])
 	out.Histories, out.Earlier = st.histories, st.earlier()
 	out.Source.Variables = s.sourceVariablesLocked()

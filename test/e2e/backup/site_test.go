@@ -190,7 +190,7 @@ func (s *site) command(args ...string) *exec.Cmd {
 	if args[0] == "backup" {
 		cmd.Args = append(cmd.Args, "--work-dir", s.work)
 	}
-	cmd.Env = append(append(cmd.Env, "TMPDIR="+s.work), s.env...)
+	cmd.Env = slices.Concat(cmd.Env, []string{"TMPDIR=" + s.work}, s.node.ForLatest(args), s.env)
 	return cmd
 }
 

@@ -75,7 +75,7 @@ func TestRestoreFromArchive(t *testing.T) {
 	}
 	checkRestored(t, restored)
 	skipAfterConflict(t, restored, deleted, func(args ...string) *exec.Cmd { return restore(restored, args...) })
-	out, _ := restore(src, "--to=latest").CombinedOutput() // the text shows the refusal
+	out, _ := restore(src, "--to=latest", "--accept-archive-end").CombinedOutput() // the text shows the refusal
 	rig.Wants(t, string(out), "it has the server_uuid of the source")
 	if !maps.Equal(objects, objectsIn(t, bucket)) {
 		t.Error("the archive has changed")
@@ -91,7 +91,8 @@ func skipAfterConflict(t *testing.T, restored *mysqltest.Instance, deleted strin
 	t.Helper()
 	says := func(succeeds bool, want string, args ...string) {
 		t.Helper()
-		out, err := restore(append(args, "--to=latest", "--backup-gtids=server")...).CombinedOutput()
+		out, err := restore(append(args, "--to=latest", "--accept-archive-end", "--backup-gtids=server")...).
+			CombinedOutput()
 		if (err == nil) != succeeds || !strings.Contains(string(out), want) {
 			t.Fatalf("got %v, want %q: %s", err, want, out)
 		}

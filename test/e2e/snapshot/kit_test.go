@@ -275,6 +275,7 @@ func (s *site) command(args ...string) *exec.Cmd {
 		cmd.Args = append(cmd.Args, "--work-dir", s.work)
 	}
 	cmd.Env = append(cmd.Env, "TMPDIR="+s.work, "TZ="+cmp.Or(os.Getenv("TZ"), ":/etc/localtime"))
+	cmd.Env = append(cmd.Env, s.node.ForLatest(args)...)
 	return cmd
 }
 

@@ -172,10 +172,15 @@ func TestIncompleteBinlog(t *testing.T) {
 	must(t, s.source.Restart(t.Context()))
 	server := []string{"--server", s.source.Socket, "--user", "root"}
 	script := filepath.Join(t.TempDir(), "undo.sql")
-	names(t, command(t, 0, []string{"undo", mistake.gtid, "--out", script}, server), "crashed", "binlog_do_db = shop")
+	undo := []string{"undo", mistake.gtid, "--out", script}
+	names(t, command(t, 1, undo, server), "binlog_do_db = shop", "--despite gap")
+	names(t, command(t, 0, undo, []string{"--despite=gap"}, server), "crashed", "binlog_do_db = shop")
 	s.apply(t, client{via: viaStdin}, script)
+	deletes := []string{"binlog", "search", "--table=shop.orders", "--kind=delete"}
 	rig.Execute(t, s.source, "SET GLOBAL read_only = ON")
-	names(t, command(t, 0, []string{"binlog", "search"}, server), mistake.gtid, "log_slave_updates")
+	names(t, command(t, 0, deletes, server), mistake.gtid)
+	rig.Execute(t, s.source, "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = 1") // it is never started
+	names(t, command(t, 8, deletes, server), mistake.gtid, "log_slave_updates")
 	names(t, command(t, 1, []string{"undo", "binlog.000099:4"}, server), "not found", "--binlog")
 }
 

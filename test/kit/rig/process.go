@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -247,6 +248,17 @@ func (p *Process) api() (url string, flags []string) {
 		return "https://" + address, []string{"--config", p.Config}
 	}
 	return "http://" + address, []string{"--admin-listen", address, "--admin-token-file", p.TokenFile()}
+}
+
+// ForLatest returns the variables with which a restore to the latest moment asks this node for an upload, as it does on
+// the node's machine. Otherwise, it would wait for half a minute. It returns nil for the arguments of other commands.
+func (p *Process) ForLatest(args []string) []string {
+	if !slices.Contains(args, "latest") && !slices.Contains(args, "--to=latest") {
+		return nil
+	}
+	return []string{
+		fmt.Sprint("KINGBUS_ADMIN_LISTEN=127.0.0.1:", p.AdminPort), "KINGBUS_ADMIN_TOKEN_FILE=" + p.TokenFile(),
+	}
 }
 
 // Run runs a command of the program against this node, in the folder of the test. It returns

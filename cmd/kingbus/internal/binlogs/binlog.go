@@ -143,7 +143,10 @@ must be set up again.`,
 // offset is UTC. The node subtracts the age, because this machine's clock may differ.
 func parseTime(flag, s string) (at time.Time, secondsAgo *float64, err error) {
 	parse := input.ParseMoment
-	if flag == "until" {
+	switch flag {
+	case "since":
+		parse = input.ParseSince
+	case "until":
 		parse = input.ParseUntil
 	}
 	m, err := parse(s, time.Local)

@@ -144,6 +144,12 @@ func binlogSearchCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if origin.until = req.Until; req.UntilSecondsAgo != nil {
+			origin.until = timeAgo(*req.UntilSecondsAgo)
+		}
+		if origin.hasServer() { // the definitions of tables are valid only if no later DDL is missing
+			origin.until = time.Time{}
+		}
 		out := &searchOutput{
 			Process: p, asJSON: *asJSON, rows: req.Rows > 0, shown: cli.NewProgress(p.Stderr, ""),
 			around: req.Around == search.AroundAll, undo: origin.undoCommand,

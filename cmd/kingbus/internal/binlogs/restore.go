@@ -50,7 +50,7 @@ type restoreFlags struct {
 }
 
 const toHelp = "keep everything that was committed before this `time`, like 2026-01-31 14:00:00 (UTC), or before so " +
-	`long ago, like 2h; "latest" replays the binlog to its end (an archive is usually some seconds behind)`
+	`long ago, like 2h; "latest" replays the binlog to its end`
 
 func addRestoreFlags(cmd *cobra.Command, p cli.Process) *restoreFlags {
 	p.Patience = cli.StoreWaitFlag(cmd, p)
@@ -101,6 +101,13 @@ func (f *restoreFlags) run(cmd *cobra.Command, kind restoreKind) error {
 		f.replay.p.Pin("to", "--to", timeAgo(*plan.SecondsAgo).UTC().Format(time.RFC3339Nano))
 	}
 	f.acceptNamed(plan)
+	// A replica gets the rest from the cluster. A restore of tables waits for the source's GTIDs.
+	if !f.fromBackup.into.Replica {
+		f.fromArchive.catchUp = new(catchUp(f.replay.p, f.ask, plan.Latest && kind != ofTables))
+		if f.fromArchive.catchUp.Until = plan.Time; plan.SecondsAgo != nil {
+			f.fromArchive.catchUp.Until = timeAgo(*plan.SecondsAgo)
+		}
+	}
 	plan.Server = f.replay.on
 	f.fromBackup.moment, f.fromBackup.into.DryRun = plan, f.dry
 	if kind == ofTables {

@@ -26,7 +26,7 @@ import (
 // UnloggedFlag names the GTIDs that are in no binlog, for a restore and for `kingbus recover`.
 const UnloggedFlag = "unlogged-gtids"
 
-// AcceptEndFlag accepts that an archive ends long ago.
+// AcceptEndFlag accepts that an archive may lack the newest transactions.
 const AcceptEndFlag = "accept-archive-end"
 
 // archiveRestore has the flags of a restore from the archive.
@@ -36,6 +36,8 @@ type archiveRestore struct {
 	unlogged string
 	end      string
 	accept   bool
+	// catchUp is no flag. It depends on the moment.
+	catchUp *standalone.CatchUp
 }
 
 // restoreArchiveFlags adds these flags to a command.
@@ -52,15 +54,15 @@ func restoreArchiveFlags(cmd *cobra.Command) *archiveRestore {
 		"docs/upgrade-steps.md#data-from-older-versions")
 	flags.StringVar(&a.end, "archive-end", "", "read the archive only up to the end of this binlog `file`, if later "+
 		"objects are missing or corrupted")
-	flags.BoolVar(&a.accept, AcceptEndFlag, false, "with --to latest: have no doubt if the archive ends long ago, "+
-		"as a copy does")
+	flags.BoolVar(&a.accept, AcceptEndFlag, false, "with --to latest: take the archive as it is, although it may "+
+		"lack the newest transactions, as after a disaster")
 	return a
 }
 
 // check refuses flags that do not fit together. It reports whether the restore needs no node.
 func (a *archiveRestore) check(cmd *cobra.Command, plan api.PlanRestore) (direct bool, err error) {
 	if !cmd.Flags().Changed("archive") {
-		if *a != (archiveRestore{}) {
+		if *a != (archiveRestore{catchUp: a.catchUp}) {
 			return false, cli.UsageError(
 				"--archive-identity-file, --archive-end, --%s, --mysql-listen and --%s need --archive URL",
 				AcceptEndFlag, UnloggedFlag,
@@ -110,6 +112,9 @@ func (a *archiveRestore) run(ctx context.Context, r *restoring, plan api.PlanRes
 // config returns how the flags let the archive be read.
 func (a *archiveRestore) config() (cfg standalone.Config, err error) {
 	cfg.Listen, cfg.End, cfg.AcceptEnd = a.listen, a.end, a.accept
+	if a.catchUp != nil && a.end == "" && !a.accept {
+		cfg.CatchUp = *a.catchUp
+	}
 	if cfg.Unlogged, err = gtid.ParseAnySet(a.unlogged); err != nil {
 		return cfg, cli.UsageError("--%s: %v", UnloggedFlag, err)
 	}

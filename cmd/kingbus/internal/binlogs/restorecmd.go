@@ -40,9 +40,10 @@ backup. The command changes that clone, and copies nothing, so its time does not
 size of the data. If it is interrupted, make a new clone.`
 
 const restoreTableHelp = `Restore tables from a backup and the binlog, and copy them into the running source (your
-primary). By default, you get them as they were just before their last DROP or TRUNCATE. NAME is
-DATABASE.TABLE, or 'DATABASE.*' for a whole database. If you name several tables, they must be
-in the same database.
+primary). By default, you get them as they were just before their last DROP or TRUNCATE. If that
+is a DROP, and another one lies within seven days before it, the command lists both moments
+instead. NAME is DATABASE.TABLE, or 'DATABASE.*' for a whole database. If you name several
+tables, they must be in the same database.
 
 The command first unpacks a whole backup in --work-dir, and starts a scratch server on it, so it
 needs the time and the disk space for that. There it replays only the rows of the requested

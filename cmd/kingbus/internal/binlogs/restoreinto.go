@@ -268,6 +268,7 @@ func (b *backupRestore) request() (r restorer.Request, err error) {
 		_ = w.Flush() // a lost terminal must not end the restore
 	}
 	r.Moment, err = admin.MomentOf(b.moment)
+	r.Moment.AnyAge = b.into.Replica
 	if moment == "" || b.alone { // the caller finds the moment, or needs none
 		return r, nil
 	}

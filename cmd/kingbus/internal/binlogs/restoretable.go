@@ -7,6 +7,7 @@ import (
 	"io"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -231,12 +232,25 @@ func (t *tableRestore) findMoment(ctx context.Context, cmd *cobra.Command) (*arc
 	}
 	fmt.Fprintln(t.out.Process.Stderr, "searching for the DROP of", cli.Printable(t.wanted.Names(t.wanted.From)))
 	drop, err := t.wanted.FindDrop(ctx, searchIn(from))
+	if again, ok := errors.AsType[*table.DroppedAgain](err); ok {
+		return from, t.chooseDrop(again)
+	}
 	if err == nil {
 		t.result.Drop, t.moment.BeforeGTID = &drop, drop.GTID
 		fmt.Fprintf(t.out.Steps(), "found at %s: %s\n", zoned(drop.Time), cli.Printable(drop.Statement))
 		printWarnings(t.out.Steps(), drop.Warnings, nil)
 	}
 	return from, err
+}
+
+// chooseDrop returns the refusal that lists the moments, each with its command.
+func (t *tableRestore) chooseDrop(again *table.DroppedAgain) error {
+	var list strings.Builder
+	for _, d := range again.Drops {
+		fmt.Fprintf(&list, "\nbefore %s at %s:\n  %s", cli.Printable(fmt.Sprintf("%.80s", d.Statement)), zoned(d.Time),
+			t.despite.Command(nil, "--before-gtid", d.GTID))
+	}
+	return fmt.Errorf("%w. Nothing was changed. Choose a moment, here with the newest first:%s", again, list.String())
 }
 
 func searchIn(a *archived.Archive) table.Search { return (&search.Searcher{Binlog: a.Catalogue()}).Run }
@@ -249,7 +263,7 @@ func (t *tableRestore) restore(ctx context.Context, from *archived.Archive) erro
 	}
 	defer t.endProgress()
 	request.Only, request.FullReplay = t.wanted.Tables(), t.full
-	request.FallsBack = t.fallsBack
+	request.FallsBack, request.Moment.AnyAge = t.fallsBack, !t.behind
 	request.Refuse = func(p restorer.Plan) error {
 		t.result.Plan, t.result.Doubts = p, t.concerning(p.Doubts)
 		return t.refused(t.refuse(p, t.result.Doubts))

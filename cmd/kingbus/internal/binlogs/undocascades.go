@@ -106,6 +106,7 @@ func (u *cascadeUndo) withBackup(req undo.Request, shown *cli.Progress) cascade.
 	}
 	with.Open = func(ctx context.Context) (*archived.Archive, error) {
 		shown.End()
+		u.backups.archive.catchUp = new(catchUp(o.p, o.ask, false))
 		return u.backups.open(ctx, o.cmd)
 	}
 	if node, is := u.binlogReader.(nodeReader); is { // so the command needs no account at the source

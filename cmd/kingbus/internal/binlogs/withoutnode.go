@@ -64,6 +64,8 @@ type binlogOrigin struct {
 	askedPassword bool
 	// first is local.Config.First.
 	first []stream.Target
+	// until is the end of the range of a search, or zero.
+	until time.Time
 	// unset means that no flag, variable or file has named a node.
 	unset bool
 }
@@ -86,8 +88,8 @@ func originFlags(cmd *cobra.Command, p cli.Process, userHelp string) *binlogOrig
 	flags.StringVar(&o.archive.URL, "archive", "", "without a node: s3://BUCKET/PREFIX?region=NAME or file:///DIR")
 	flags.StringVar(&o.archive.IdentityFile, "archive-identity-file", "",
 		"with --archive: file with the private key for an encrypted archive")
-	flags.BoolVar(&o.acceptEnd, AcceptEndFlag, false, "with --archive: do not warn if the archive ends before the "+
-		"range, as a copy does")
+	flags.BoolVar(&o.acceptEnd, AcceptEndFlag, false, "with --archive: do not wait for the newest transactions. "+
+		"A search then counts as complete where the archive ends")
 	o.ask = cli.AskFlags(cmd, p)
 	return o
 }
@@ -261,9 +263,8 @@ func (o *binlogOrigin) config() local.Config {
 	return cfg
 }
 
-// run opens the binlog, and calls do. Its errors are those that a node would send. An undo depends on the
-// later changes of rows, which the servers also make after they have left kingbus.
-func (o *binlogOrigin) run(ctx context.Context, forUndo bool, do func(*undo.Undoer) error) (err error) {
+// run opens the binlog, and calls do. Its errors are those that a node would send.
+func (o *binlogOrigin) run(ctx context.Context, do func(*undo.Undoer) error) (err error) {
 	shown, began := cli.NewProgress(o.p.Stderr, ""), time.Now()
 	defer shown.End()
 	cfg := o.config()
@@ -277,6 +278,10 @@ func (o *binlogOrigin) run(ctx context.Context, forUndo bool, do func(*undo.Undo
 	if o.archive.URL != "" {
 		var archived *standalone.Binlog
 		how := standalone.Config{AcceptEnd: o.acceptEnd}
+		if !o.acceptEnd {
+			how.CatchUp = catchUp(o.p, o.ask, true)
+			how.CatchUp.Until = o.until
+		}
 		if archived, err = readArchive(ctx, o.p, o.archive, how, standalone.OpenBinlog); err != nil {
 			return err
 		}
@@ -286,7 +291,6 @@ func (o *binlogOrigin) run(ctx context.Context, forUndo bool, do func(*undo.Undo
 		}
 		cfg.Archive, cfg.Horizon = archived.Catalogue, archived.Restorer().Horizon(ctx)
 		fmt.Fprintln(o.p.Stderr, cli.Printable(cfg.Horizon.String()))
-		cfg.Horizon.Final = cfg.Horizon.Final && !forUndo
 	}
 	u, err := local.Open(ctx, cfg)
 	if err == nil {
@@ -314,7 +318,7 @@ func localFailure(ctx context.Context, err error) error {
 }
 
 func (o *binlogOrigin) searching(ctx context.Context, do func(searchFunc) error) error {
-	return o.run(ctx, false, func(u *undo.Undoer) error {
+	return o.run(ctx, func(u *undo.Undoer) error {
 		return do(func(req search.Request, each func(search.Line) error) (done search.Summary, err error) {
 			err = u.Search.Run(ctx, req, true, func(l search.Line) error {
 				if l.Done != nil {
@@ -331,7 +335,7 @@ func (o *binlogOrigin) undo(ctx context.Context, req undo.Request, w, stderr io.
 	shown := cli.NewProgress(stderr, "")
 	defer shown.End()
 	o.first = req.First()
-	err = o.run(ctx, true, func(u *undo.Undoer) error { return u.Run(ctx, req, receiver(w, shown, &plan)) })
+	err = o.run(ctx, func(u *undo.Undoer) error { return u.Run(ctx, req, receiver(w, shown, &plan)) })
 	return plan, err
 }
 

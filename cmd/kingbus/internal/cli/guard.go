@@ -73,6 +73,13 @@ func (c *Client) IsUnset() bool {
 		!slices.ContainsFunc(c.Local.Given(), func(g config.Given) bool { return g.Origin != config.OriginDefault })
 }
 
+// NamesNode reports whether the settings lead to a node. Those of a spare machine may name only the archive.
+func (c *Client) NamesNode() bool {
+	return c.Local.Admin.URL != "" || slices.ContainsFunc(c.Local.Given(), func(g config.Given) bool {
+		return g.Origin != config.OriginDefault && (g.Key == "data-dir" || strings.HasPrefix(g.Key, "admin-"))
+	})
+}
+
 // guardTime limits each attempt of LocalGuard.
 const guardTime = 5 * time.Second
 

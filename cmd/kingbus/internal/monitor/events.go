@@ -62,7 +62,7 @@ can take some seconds to appear.`,
 func eventsQuery(since, kind string, limit int, now time.Time) (url.Values, error) {
 	q := url.Values{"kind": {kind}, "limit": {strconv.Itoa(limit)}}
 	if since != "" {
-		m, err := input.ParseMoment(since, time.Local)
+		m, err := input.ParseSince(since, time.Local)
 		if err != nil {
 			return nil, cli.UsageError("--since: %v", err)
 		}

@@ -87,6 +87,9 @@ func serverPrepareCommand(p cli.Process) *cobra.Command {
 	flags.StringSliceVar(&r.opts.IgnoreClients, "ignore-client", nil,
 		"turn GTIDs on although this `USER` reads the binlog, for example a CDC tool that needs no change for "+
 			"them")
+	flags.BoolVar(&r.opts.FullRowMetadata, "full-row-metadata", false,
+		"set binlog_row_metadata=FULL on all servers, so that old rows keep their columns after a migration; this "+
+			"stops Maxwell 1.22")
 	flags.BoolVar(&r.opts.NoSemiSync, "no-semi-sync", false, "leave semi-sync and durability as they are")
 	flags.BoolVar(&r.opts.NoClone, "no-clone", false, "do not install the CLONE plugin, and copy no data")
 	flags.BoolVar(&r.opts.Rewind, "rewind", false,

@@ -136,9 +136,9 @@ async function checkSession() {
 	if (answer?.status === 401) location.reload();
 }
 
-// refresh loads the page with the latency again and again.
-async function refresh() {
-	const part = byId("latency"), every = 5000; // milliseconds
+// refresh loads the page again and again, and updates one part of it.
+async function refresh(part) {
+	const every = 5000; // milliseconds
 	for (let heard = Date.now(); ;) {
 		await new Promise((done) => setTimeout(done, every));
 		if (document.hidden) continue;
@@ -146,7 +146,7 @@ async function refresh() {
 			const answer = await fetch(location.href, { signal: AbortSignal.timeout(every) });
 			const page = new DOMParser().parseFromString(await answer.text(), "text/html");
 			if (page.getElementById("login")) return location.reload();
-			morph(part, page.getElementById("latency"));
+			morph(part, page.getElementById(part.id));
 			heard = Date.now();
 			byId("offline").hidden = true;
 		} catch {
@@ -200,4 +200,4 @@ if (location.search && !location.hash && scrollY === 0 && byId("results")?.offse
 }
 
 if (byId("live")) live();
-if (byId("latency")) refresh();
+for (const part of document.querySelectorAll("#latency, #events")) refresh(part);

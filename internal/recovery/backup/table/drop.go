@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kingbus/internal/base/input"
+	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/recovery/search"
 	binlogs "kingbus/internal/storage/catalogue"
@@ -19,15 +20,16 @@ import (
 // Search is search.Searcher.Run.
 type Search func(context.Context, search.Request, bool, func(search.Line) error) error
 
-// recent runs a search whose Since only saves time. Finding that time reads an old file, which may be corrupt.
+// recent runs a search by name, whose Since only saves time. Finding that time reads an old file, which may be corrupt.
 // Without Since, each can end the search before it comes to that file.
 func (find Search) recent(ctx context.Context, r search.Request, each func(search.Line) error) error {
 	matched := false
+	r.ByName = true
 	err := find(ctx, r, true, func(l search.Line) error {
 		matched = matched || l.Match != nil
 		return each(l)
 	})
-	if matched || !binlogs.IsCorrupt(err) {
+	if matched || !binlogs.IsCorrupt(err) || r.Since.IsZero() {
 		return err
 	}
 	r.Since = time.Time{}
@@ -44,8 +46,29 @@ type Drop struct {
 
 var errFound = errors.New("found")
 
+// DroppedAgain is the error if a table was removed more than once. An application may have created a dropped table
+// again, and the operator may have dropped that empty one to make room.
+type DroppedAgain struct {
+	Name lexer.TableName
+	// Drops has the statements, the newest first.
+	Drops []Drop
+}
+
+func (e *DroppedAgain) Error() string {
+	return fmt.Sprintf("%s was dropped or truncated more than once within seven days, so the rows that you want may "+
+		"be older than its last DROP", e.Name)
+}
+
+const (
+	// dropWindow is how long before the last DROP another one makes the moment ambiguous.
+	dropWindow = 7 * 24 * time.Hour
+	// maxDrops limits DroppedAgain.Drops.
+	maxDrops = 10
+)
+
 // FindDrop returns the last statement that has dropped or truncated a table, or dropped a database. Several
-// tables must have the same one: the moment of the earliest would lose the later rows of the others.
+// tables must have the same one: the moment of the earliest would lose the later rows of the others. If that statement
+// is a DROP, and is not the only candidate, the error is a *DroppedAgain.
 func (r Request) FindDrop(ctx context.Context, find Search) (all Drop, _ error) {
 	names := r.each(r.From)
 	for i, n := range names {
@@ -63,46 +86,97 @@ func (r Request) FindDrop(ctx context.Context, find Search) (all Drop, _ error) 
 	return all, nil
 }
 
-func (r Request) findDrop(ctx context.Context, find Search) (d Drop, err error) {
-	n, later := r.From, 0
+func (r Request) findDrop(ctx context.Context, find Search) (Drop, error) {
+	n := r.From
+	last, err := r.dropBefore(ctx, find, search.Request{Filter: definitions(n)})
+	switch {
+	case errors.Is(err, errNoDrop) && n.IsDatabase():
+		return last.Drop, fmt.Errorf("the binlog has no DROP DATABASE of %s. %s", n.Schema, otherMoment(n))
+	case errors.Is(err, errNoDrop):
+		return last.Drop, fmt.Errorf("the binlog has no DROP or TRUNCATE of %s. %s", n, otherMoment(n))
+	case err != nil:
+		return last.Drop, fmt.Errorf("search for the DROP of %s: %w", n, err)
+	case last.renamedBy != "":
+		return last.Drop, fmt.Errorf("%s did not exist at its last DROP, because %s has renamed it. "+
+			"--before-gtid %[2]s restores it as it was then", n, last.renamedBy)
+	case last.laterDDL:
+		last.Warnings = append(last.Warnings, fmt.Sprintf("%s has later DDL, too. %s", n, otherMoment(n)))
+	}
+	if begins(last.Statement, "TRUNCATE") { // a job may empty its table each night
+		return last.Drop, nil
+	}
+	return last.Drop, r.checkOnly(ctx, find, last)
+}
+
+// checkOnly returns a *DroppedAgain if other statements have removed the rows shortly before a DROP.
+func (r Request) checkOnly(ctx context.Context, find Search, last removal) error {
+	all, filter := []Drop{last.Drop}, definitions(r.From)
+	filter.Since = last.Time.Add(-dropWindow)
+	for at := last; len(all) < maxDrops; {
+		earlier, err := r.dropBefore(ctx, find, search.Request{Filter: filter, Before: &at.position})
+		if errors.Is(err, errNoDrop) || err == nil && earlier.Time.Before(filter.Since) {
+			break
+		}
+		if err != nil {
+			return fmt.Errorf("it is unknown whether %s was also dropped before %s: %w. If that is the DROP that you "+
+				"mean, add --before-gtid %[2]s", r.From, last.GTID, err)
+		}
+		if at = earlier; at.renamedBy == "" && !at.idle {
+			all = append(all, at.Drop)
+		}
+	}
+	if len(all) > 1 {
+		return &DroppedAgain{r.From, all}
+	}
+	return nil
+}
+
+// removal is a Drop, and what the binlog around it shows.
+type removal struct {
+	Drop
+	position binlog.Position
+	// laterDDL means that the range has DDL of the table after it.
+	laterDDL bool
+	// The table did not exist then: the transaction renamedBy had renamed it, or with idle, it had never existed.
+	renamedBy string
+	idle      bool
+}
+
+func (d *removal) set(m search.Match) { d.GTID, d.Time, d.position = m.GTID, m.Time, m.Position }
+
+var errNoDrop = errors.New("no DROP")
+
+// dropBefore returns the last removal in the range of a search, or errNoDrop.
+func (r Request) dropBefore(ctx context.Context, find Search, in search.Request) (d removal, err error) {
 	var found search.Match
-	err = find(ctx, search.Request{Filter: definitions(n)}, true, func(l search.Line) error {
+	err = find.recent(ctx, in, func(l search.Line) error {
 		if l.Note != nil && l.Note.Incomplete {
 			d.Warnings = append(d.Warnings, "a later DROP may be missing: "+l.Note.Text)
+		}
+		if l.Match != nil && l.Match.Time.Before(in.Since) {
+			return errNoDrop
 		}
 		if l.Match == nil || l.Match.Abandoned || !r.changedBy(l.Match) {
 			return nil
 		}
-		i := slices.IndexFunc(l.Match.Statements, func(s search.Statement) bool { return droppedBy(n, s) })
+		i := slices.IndexFunc(l.Match.Statements, func(s search.Statement) bool { return droppedBy(r.From, s) })
 		if i < 0 {
-			later++
+			d.laterDDL = true
 			return nil
 		}
 		found, d.Statement = *l.Match, l.Match.Statements[i].Text
 		return errFound
 	})
-	if errors.Is(err, errFound) {
-		if found, err = r.effective(ctx, find, found, &d); err != nil {
-			return d, err
-		}
-		err = errFound
+	if !errors.Is(err, errFound) {
+		return d, cmp.Or(err, errNoDrop)
 	}
-	if _, database := drops(d.Statement); database && errors.Is(err, errFound) {
-		found, err = firstPart(ctx, n, find, found)
-		err = cmp.Or(err, errFound)
+	found = r.effective(ctx, find, found, &d)
+	err = ctx.Err()
+	if _, database := drops(d.Statement); database && err == nil && d.renamedBy == "" {
+		found, err = firstPart(ctx, r.From, find, found)
 	}
-	d.GTID, d.Time = found.GTID, found.Time
-	switch {
-	case err == nil && n.IsDatabase():
-		return d, fmt.Errorf("the binlog has no DROP DATABASE of %s. %s", n.Schema, otherMoment(n))
-	case err == nil:
-		return d, fmt.Errorf("the binlog has no DROP or TRUNCATE of %s. %s", n, otherMoment(n))
-	case !errors.Is(err, errFound):
-		return d, fmt.Errorf("search for the DROP of %s: %w", n, err)
-	case later > 0:
-		d.Warnings = append(d.Warnings, fmt.Sprintf("%s has later DDL, too. %s", n, otherMoment(n)))
-	}
-	return d, nil
+	d.set(found)
+	return d, err
 }
 
 // changedBy reports whether a match is about the request. The search itself ignores the case of names.
@@ -128,18 +202,20 @@ func (r Request) isNamed(name string) bool {
 
 // effective returns the DROP that has removed something, and describes it in d. A server also logs a DROP IF EXISTS
 // that finds nothing, and a DROP DATABASE does not name its tables. The change before such a statement tells.
-func (r Request) effective(ctx context.Context, find Search, drop search.Match, d *Drop) (search.Match, error) {
+func (r Request) effective(ctx context.Context, find Search, drop search.Match, d *removal) search.Match {
 	certain := func() bool {
-		return !begins(d.Statement, "DROP TABLE IF EXISTS", "DROP SEQUENCE IF EXISTS", "DROP DATABASE", "DROP SCHEMA")
+		return !begins(d.Statement, "DROP TABLE IF EXISTS", "DROP SEQUENCE IF EXISTS", "DROP DATABASE", "DROP SCHEMA",
+			"CREATE OR REPLACE")
 	}
 	if certain() {
-		return drop, nil
+		return drop
 	}
-	var renamed error
+	whole := true // the search has seen all that the source has ever logged
 	before, filter := drop.Position, search.Filter{Tables: []string{r.From.Quoted()}}
 	// After any other error, the older binlog is unknown, and the present candidate is the best one.
-	_ = find(ctx, search.Request{Filter: filter, Before: &before}, true, func(l search.Line) error {
+	err := find.recent(ctx, search.Request{Filter: filter, Before: &before}, func(l search.Line) error {
 		m := l.Match
+		whole = whole && (l.Note == nil || l.Note.Code != search.NoteOldest && l.Note.Code != search.NoteGap)
 		if m == nil || m.Abandoned || !r.changedBy(m) {
 			return nil
 		}
@@ -148,8 +224,7 @@ func (r Request) effective(ctx context.Context, find Search, drop search.Match, 
 		}
 		s := m.Statements[0]
 		if !r.From.IsDatabase() && !m.More && begins(s.Text, "RENAME") && r.renamedAway(s.Tables) {
-			renamed = fmt.Errorf("%s did not exist at its last DROP, because %s has renamed it. --before-gtid %[2]s "+
-				"restores it as it was then", r.From, m.GTID)
+			d.renamedBy = m.GTID
 		}
 		if !begins(s.Text, "DROP") || !droppedBy(r.From, s) {
 			return errFound
@@ -160,7 +235,8 @@ func (r Request) effective(ctx context.Context, find Search, drop search.Match, 
 		}
 		return nil
 	})
-	return drop, cmp.Or(ctx.Err(), renamed)
+	d.idle = err == nil && whole
+	return drop
 }
 
 // renamedAway reports whether the requested name is free after a RENAME TABLE with these old and new names.

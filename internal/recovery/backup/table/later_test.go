@@ -51,11 +51,11 @@ func TestEffectiveDrop(t *testing.T) {
 		want        string
 	}{
 		{"t", "INSERT t VALUES (1)" + again + again + again, false, "2 <nil>"},
-		{"t", "DROP TABLE t; CREATE TABLE t (n INT)" + again, false, "3 <nil>"},
-		{"t", "TRUNCATE t" + again, false, "2 <nil>"},
+		{"t", "DROP TABLE t; CREATE TABLE t (n INT)" + again, false, "3 d.t was dropped"},
+		{"t", "TRUNCATE t" + again, false, "2 d.t was dropped"},
 		{"t", "DROP TABLE t; INSERT T VALUES (1); DROP DATABASE d", false, "1 <nil>"},
 		{"t", "DROP TABLE t; DROP TABLE T; DROP DATABASE D", false, "1 <nil>"},
-		{"t", "DROP TABLE t; CREATE TABLE T (n INT); DROP TABLE T", true, "3 <nil>"},
+		{"t", "DROP TABLE t; CREATE TABLE T (n INT); DROP TABLE T", true, "3 d.t was dropped"},
 		{"t", "RENAME TABLE t TO u" + again, false, "because 1 has renamed it"},
 		{"t", "RENAME TABLE t TO u, v TO t" + again, false, "2 <nil>"},
 		{"", "INSERT t VALUES (1); DROP DATABASE d; DROP DATABASE IF EXISTS d; DROP SCHEMA D", false, "2 <nil>"},

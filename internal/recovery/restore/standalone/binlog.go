@@ -35,6 +35,7 @@ type Binlog struct {
 	cfg   Config
 	store *readOnly
 	shown *progress
+	fresh caughtUp
 }
 
 // OpenBinlog reads where the archive ends now. It does not use Config.Server and Config.Listen. Call Close
@@ -81,6 +82,7 @@ func (b *Binlog) open(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	opened.OnlyNewest()
+	b.fresh = cfg.CatchUp.run(ctx, opened)
 	return b.read(ctx, opened)
 }
 
@@ -101,6 +103,7 @@ func (b *Binlog) read(ctx context.Context, a *archive.Archive) (err error) {
 	if b.from, err = list(ctx, a, b.cfg.End); err != nil {
 		return err
 	}
+	b.fresh.apply(b.from)
 	if was == nil || !was.sameEnd(b.from) {
 		if err := b.load(ctx); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package standalone
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -18,64 +19,81 @@ import (
 	"kingbus/test/kit/historytest"
 )
 
-// TestArchiveBehind: a search and the latest moment claim no time that the archive lacks, beyond its usual lag.
+// TestArchiveBehind: a search, an undo and the latest moment claim no time for which the archive has no evidence.
 func TestArchiveBehind(t *testing.T) {
+	const recent, hour, minute = 20 * time.Second, time.Hour, time.Minute
 	for name, tc := range map[string]struct {
 		age             time.Duration // of the leader's last state
-		since, until    time.Duration // ago, or 0
-		renewed, behind bool
+		since, until    time.Duration // ago, or 0 for the last minute
+		renewed         bool          // the leader stores its next state
+		node            string        // how a node responds
 		final, accepted bool
 		short           bool // the state names an earlier end than the archive has
-	}{
-		"the usual lag":         {age: 30 * time.Second, since: 10 * time.Minute},
-		"an idle source":        {age: 20 * time.Second, since: 10 * time.Second, renewed: true},
-		"nothing of the range":  {age: 20 * time.Second, since: 10 * time.Second, behind: true},
-		"an open range":         {age: time.Hour, since: 90 * time.Minute, behind: true},
-		"a range after the end": {age: time.Hour, since: 90 * time.Minute, until: 10 * time.Minute, behind: true},
-		"an earlier range":      {age: time.Hour, since: 90 * time.Minute, until: 70 * time.Minute},
 
-		"an end on purpose":     {age: time.Hour, since: 90 * time.Minute, final: true},
-		"a range after leaving": {age: time.Hour, since: 10 * time.Minute, final: true, behind: true},
-		"binlog after leaving":  {age: time.Hour, since: 90 * time.Minute, final: true, short: true, behind: true},
-		"an accepted end":       {age: time.Hour, since: 10 * time.Minute, accepted: true},
+		current, behind bool // the archive has all up to now; it lacks a part of the range
+		waits           time.Duration
+	}{
+		"a running leader":     {age: recent, renewed: true, current: true, waits: 11 * time.Second},
+		"a leader that stops":  {age: recent, behind: true, waits: patience - recent},
+		"a node":               {age: hour, node: "uploads", current: true},
+		"a copy":               {age: hour, node: "uploads more", behind: true},
+		"a lost source":        {age: recent, node: "doubts", behind: true},
+		"another cluster":      {age: recent, node: "is foreign", behind: true, waits: patience - recent},
+		"a node that fails":    {age: 90 * time.Second, node: "fails", behind: true},
+		"an open range":        {age: hour, since: 90 * minute, behind: true},
+		"a range past the end": {age: hour, since: 90 * minute, until: 59 * minute, behind: true},
+		"an earlier range":     {age: hour, since: 90 * minute, until: 70 * minute},
+
+		"an end on purpose":     {age: recent, since: 90 * minute, final: true},
+		"a range after leaving": {age: hour, since: 10 * minute, final: true, behind: true},
+		"binlog after leaving":  {age: hour, since: 90 * minute, final: true, short: true, behind: true},
+		"an accepted end":       {age: hour, since: 10 * minute, accepted: true},
 	} {
 		historytest.RunBubble(t, name, func(t *testing.T) {
 			must := func(err error) {
 				t.Helper()
 				if err != nil {
-					t.Fatal(err)
+					t.Error(err)
 				}
 			}
 			ctx, s := t.Context(), historytest.Empty(t)
 			historytest.WriteTen(t, s)
 			a, owner := historytest.Archived(t, s)
-			state := archive.State{Ends: []binlog.Position{s.Status().End}, Final: tc.final}
+			end := s.Status().End
+			state := archive.State{Ends: []binlog.Position{end}, Final: tc.final}
 			if tc.short {
 				state.Ends[0].Pos--
 			}
-			old := tc.age == time.Hour && !tc.accepted && (!tc.final || tc.short)
 			must(s.Close())
 			time.Sleep(2 * time.Hour)
-			complete := time.Now().Add(-tc.age)
-			state.Complete = complete
+			began := time.Now()
+			state.Complete = began.Add(-tc.age)
 			w := archive.StateWriter{Archive: a, Writer: archive.Writer{Generation: owner.Generation, Term: 2}}
 			must(w.Put(ctx, state))
+			if tc.renewed {
+				time.AfterFunc(10*time.Second+time.Millisecond, func() {
+					state.Complete = time.Now()
+					must(w.Put(ctx, state))
+				})
+			}
 			b, err := OpenBinlog(ctx, Config{
 				Archive: func(_ context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
 					return archive.New(archive.Config{Store: wrap(a.Store), Identities: a.Identities}), nil
 				},
-				AcceptEnd: tc.accepted,
+				AcceptEnd: tc.accepted, CatchUp: CatchUp{Waits: func() {}, Upload: nodeThat(tc.node, owner, end)},
 			})
-			must(err)
+			if err != nil {
+				t.Fatal(err)
+			}
 			defer func() { must(b.Close()) }()
-			if tc.renewed {
-				state.Complete = time.Now()
-				must(w.Put(ctx, state))
+			if waited := time.Since(began).Truncate(time.Second); waited != tc.waits {
+				t.Errorf("it has waited for %v", waited)
 			}
 			u, err := local.Open(ctx, local.Config{Archive: b.Catalogue, Horizon: b.Restorer().Horizon(ctx)})
 			must(err)
 			var notes []string
-			filter := search.Filter{Tables: []string{"shop.unseen"}, Since: ago(tc.since), Until: ago(tc.until)}
+			filter := search.Filter{Tables: []string{"shop.unseen"}, Since: ago(cmp.Or(tc.since, minute))}
+			filter.Until = ago(tc.until)
 			must(u.Search.Run(ctx, search.Request{Filter: filter}, true, func(l search.Line) error {
 				if l.Note != nil {
 					notes = append(notes, l.Note.Code)
@@ -86,18 +104,37 @@ func TestArchiveBehind(t *testing.T) {
 			if behind != tc.behind || misspelled == tc.behind {
 				t.Errorf("the notes are %q", notes)
 			}
-			wantUndoWarning(t, u, undo.Request{Filter: filter}, old || tc.behind)
-			later := undo.Request{Transactions: []string{historytest.SourceUUID + ":99"}}
-			wantUndoWarning(t, u, later, old)
+			wantUndoWarning(t, u, undo.Request{Filter: filter}, !tc.current)
+			wantUndoWarning(t, u, undo.Request{Transactions: []string{historytest.SourceUUID + ":99"}}, !tc.current)
 			goal, err := b.Restorer().Locate(ctx, restore.Moment{Latest: true})
 			must(err)
 			plan, err := goal.From(ctx, b.Catalogue.Status().Executed, 1)
 			must(err)
-			if !plan.ArchiveComplete.Equal(complete) || (len(plan.Doubts) > 0) != old {
+			doubted := !tc.current && !tc.accepted && (!tc.final || tc.short)
+			if plan.ArchiveComplete.Before(began) == tc.current || (len(plan.Doubts) > 0) != doubted {
 				t.Errorf("the plan is %+v", plan)
 			}
 		})
 	}
+}
+
+// nodeThat returns CatchUp.Upload for a node whose binlog has an end.
+func nodeThat(does string, owner archive.Owner, end binlog.Position) func(context.Context) (archive.Receipt, error) {
+	r := archive.Receipt{ClusterID: owner.ClusterID, Generation: owner.Generation, End: end}
+	var err error
+	switch does {
+	case "":
+		return nil
+	case "uploads more":
+		r.End.Pos++
+	case "doubts":
+		r.Unconfirmed = "the source cannot be asked"
+	case "is foreign":
+		r.ClusterID++
+	case "fails":
+		r, err = archive.Receipt{}, errors.New("the archive is read-only")
+	}
+	return func(context.Context) (archive.Receipt, error) { return r, err }
 }
 
 // wantUndoWarning runs an undo that finds nothing. The end of the archive must be a warning after that result,

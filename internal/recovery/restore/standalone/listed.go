@@ -72,7 +72,6 @@ func (l *listed) completeBy(s archive.State) time.Time {
 
 // reaches implements restore.Ending.Reaches. A running leader confirms a recent time with its next state.
 func (l *listed) reaches(ctx context.Context, t time.Time) error {
-	const patience = archive.LeaseRenewal + 15*time.Second
 	known, now := l.ending.Complete, l.ending.Complete
 	for began := time.Now(); t.After(known) && max(time.Since(now), time.Since(began)) < patience; {
 		notify.Pause(ctx, time.Second)

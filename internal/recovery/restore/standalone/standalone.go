@@ -45,6 +45,8 @@ type Config struct {
 	End string
 	// AcceptEnd is restore.Ending.Accepted.
 	AcceptEnd bool
+	// CatchUp happens before the archive is listed.
+	CatchUp CatchUp
 	// TempDir gets the temporary copies of binlog files. "" means os.TempDir.
 	TempDir string
 	// Progress is called during Open, with bytes. all is 0 while the total is not known.

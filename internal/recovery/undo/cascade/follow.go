@@ -156,7 +156,7 @@ func (w *follower) checkGaps() error {
 	missed := func(h history.History) bool {
 		return !h.Missing.IsEmpty() && h.End.After(w.first.Position) && !h.End.After(w.tx.Position)
 	}
-	if w.tx.Position != w.first.Position &&
+	if w.status.Gaps.Between(w.first.Position, w.tx.Position) || w.tx.Position != w.first.Position &&
 		(slices.ContainsFunc(w.status.Imports, imported) || slices.ContainsFunc(w.status.Histories, missed)) {
 		return w.refuse("may follow transactions that the source has, and that the binlog lacks")
 	}

@@ -77,7 +77,7 @@ func Open(ctx context.Context, cfg Config) (_ *undo.Undoer, err error) {
 		if b.identity, err = cfg.Server.identify(ctx); err != nil {
 			return nil, err
 		}
-		if err := cfg.Server.warnOfOmissions(ctx, b.identity.Version, cfg.Warn); err != nil {
+		if b.omits, err = cfg.Server.omissions(ctx, b.identity.Version); err != nil {
 			return nil, err
 		}
 	}
@@ -92,8 +92,9 @@ func Open(ctx context.Context, cfg Config) (_ *undo.Undoer, err error) {
 		}
 	}
 	s := &search.Searcher{Binlog: b, Memory: budget.New(memoryLimit), WithoutNode: true}
+	s.Omits = b.omissions
 	if !cfg.CaughtUp {
-		s.CatchUp = b.catchUp
+		s.CatchUp, s.Unseen = b.catchUp, b.unseen
 	}
 	if cfg.Archive != nil && !cfg.CaughtUp {
 		s.Lacks = b.lacks
@@ -125,7 +126,7 @@ type opened struct {
 	search.Binlog
 	files    *series.Series // nil for an archive
 	identity stream.Source
-	warned   bool
+	omits    search.Omissions
 }
 
 // spell implements search.Searcher.Spell.
@@ -220,48 +221,78 @@ func (b *opened) askNode(ctx context.Context, name lexer.TableName) (*schema.Tab
 	return tables[0], nil
 }
 
-// catchUp implements search.Searcher.CatchUp. Copies of the binlog cannot catch up. They get a warning instead
-// of an error, because they may be all that is left.
-func (b *opened) catchUp(ctx context.Context) error {
+// omissions implements search.Searcher.Omits.
+func (b *opened) omissions() search.Omissions {
+	o := b.omits
+	if b.isCopy() && b.Binlog.Brief().Source.ServerID != b.identity.ServerID {
+		o.Replicated = false // the server has only the definitions
+	}
+	if !b.isCopy() {
+		o.Removed = b.Server.removed
+	}
+	return o
+}
+
+// isCopy reports whether the binlog comes from another place than the server.
+func (b *opened) isCopy() bool { return b.Archive != nil || len(b.Paths) > 0 }
+
+// catchUp implements search.Searcher.CatchUp. Files can be those that the server is writing.
+func (b *opened) catchUp(context.Context) error {
 	if b.Server == nil {
 		return nil
 	}
-	if b.Archive == nil && len(b.Paths) == 0 {
-		return b.refresh()
-	}
-	end, unknown := b.Server.end(ctx, b.identity.Version)
-	if err := b.refresh(); err != nil || b.warned {
-		return err
-	}
-	var why string
-	switch st := b.Binlog.Brief(); {
-	case st.Source.ServerID != b.identity.ServerID:
-		why = fmt.Sprintf("this binlog is from server_id %d, but the server has server_id %d", st.Source.ServerID,
-			b.identity.ServerID)
-	case unknown != nil:
-		why = fmt.Sprintf("this binlog ends at %s, and the server's position is unknown: %v", st.SourceEnd, unknown)
-	case end.After(st.SourceEnd):
-		why = fmt.Sprintf("this binlog ends at %s, but the server is at %s", st.SourceEnd, end)
-	default:
-		return nil
-	}
-	b.warned = true
-	b.Warn(why + ". Later changes of rows are not seen. Nor is later DDL, so check that no column of the tables " +
-		"was dropped, moved or changed since")
-	return nil
+	return b.refresh()
 }
 
-// lacks implements search.Searcher.Lacks. An old archive lacks nothing if the server has written nothing since.
-func (b *opened) lacks(ctx context.Context, since, until time.Time) string {
-	if st := b.Binlog.Brief(); b.Server != nil && st.Source.ServerID == b.identity.ServerID {
-		if end, err := b.Server.end(ctx, b.identity.Version); err == nil && end == st.SourceEnd {
-			return ""
-		}
-	}
-	if b.Horizon.Covers(ctx, since, until) {
+// unseen implements search.Searcher.Unseen. A busy server is always ahead of an archive, so it is enough that the
+// archive has all from before the command began.
+func (b *opened) unseen(ctx context.Context) string {
+	switch {
+	case !b.isCopy(), b.Archive != nil && b.Horizon.Current():
+		return ""
+	case b.Server == nil && b.Archive != nil:
+		return b.Horizon.String()
+	case b.Server == nil:
 		return ""
 	}
-	return "the newest transactions may be missing: " + b.Horizon.String() +
+	why := b.behindServer(ctx)
+	if why != "" && b.Archive != nil {
+		return b.Horizon.String() + ". " + b.Horizon.WhyBehind()
+	}
+	return why
+}
+
+// behindServer says why a copy of the binlog may lack transactions of the server, or returns "".
+func (b *opened) behindServer(ctx context.Context) string {
+	end, unknown := b.Server.end(ctx, b.identity.Version)
+	has, noGTIDs := b.Server.GTIDs(ctx)
+	if err := b.refresh(); err != nil {
+		return err.Error()
+	}
+	st := b.Binlog.Brief()
+	same := st.Source.ServerID == b.identity.ServerID
+	logsGTIDs := has.Executed.IsMaria() || has.Variables["gtid_mode"] == "ON" && !has.Executed.IsEmpty()
+	switch {
+	case same && unknown == nil && end.File != "" && !end.After(st.SourceEnd):
+		return ""
+	case noGTIDs == nil && logsGTIDs && has.Errant(st.Executed).IsEmpty():
+		return ""
+	case !same:
+		return fmt.Sprintf("this binlog is from server_id %d, but the server has server_id %d", st.Source.ServerID,
+			b.identity.ServerID)
+	case unknown != nil:
+		return fmt.Sprintf("this binlog ends at %s, and the server's position is unknown: %v", st.SourceEnd, unknown)
+	}
+	return fmt.Sprintf("this binlog ends at %s, but the server is at %s", st.SourceEnd, end)
+}
+
+// lacks implements search.Searcher.Lacks. An old archive lacks nothing if its source has written nothing since.
+func (b *opened) lacks(ctx context.Context, since, until time.Time) string {
+	ofSource := b.Server != nil && b.Binlog.Brief().Source.ServerID == b.identity.ServerID
+	if b.Horizon.Covers(since, until) || ofSource && b.behindServer(ctx) == "" {
+		return ""
+	}
+	return "the newest transactions may be missing: " + b.Horizon.String() + ". " + b.Horizon.WhyBehind() +
 		". To read later ones from a node or from --server, leave out --archive. If you expect this end, add " +
 		"--accept-archive-end"
 }

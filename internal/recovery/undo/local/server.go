@@ -12,6 +12,7 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
+	"kingbus/internal/recovery/search"
 	"kingbus/internal/recovery/undo"
 	"kingbus/internal/replication/source"
 	"kingbus/internal/storage/stream"
@@ -31,6 +32,8 @@ type Server struct {
 	PasswordProof bool
 	// Guard refuses a managed server with a different key. It is nil for a socket, and without a cluster.
 	Guard *trust.Guard
+
+	removed string // see search.Omissions.Removed. List sets it
 }
 
 // answerTime limits each wait for the server.
@@ -93,23 +96,20 @@ func (s *Server) identify(ctx context.Context) (id stream.Source, err error) {
 	return id, err
 }
 
-// warnOfOmissions names the settings with which the server leaves changes out of its binlog.
-func (s *Server) warnOfOmissions(ctx context.Context, version string, warn func(string)) error {
-	return s.on(ctx, func(c *wire.Client) error {
-		// Without REPLICATION CLIENT, List or end report the error.
-		if filter, err := instance.ReadFilter(ctx, c, version); err == nil && filter != "" {
-			warn(fmt.Sprintf("the server has %s, so its binlog lacks the rows of some schemas, and the DDL of "+
-				"sessions that use them. Before an undo, check that no column was dropped, moved or changed", filter))
-		}
+// omissions returns the settings with which the server leaves changes out of its binlog.
+func (s *Server) omissions(ctx context.Context, version string) (o search.Omissions, err error) {
+	err = s.on(ctx, func(c *wire.Client) error {
+		o.Filter, _ = instance.ReadFilter(ctx, c, version) // without REPLICATION CLIENT, List or end report the error
 		v, err := instance.Show(ctx, c, "SHOW GLOBAL VARIABLES WHERE Variable_name IN "+
 			"('read_only', 'log_slave_updates', 'log_replica_updates')")
-		logs := instance.IsOn(v["log_slave_updates"]) || instance.IsOn(v["log_replica_updates"])
-		if instance.IsOn(v["read_only"]) && !logs {
-			warn("the server is read-only, and its binlog lacks what it replicates (log_slave_updates is off). " +
-				"If it is a replica, give its source with --server")
+		if err != nil || instance.IsOn(v["log_slave_updates"]) || instance.IsOn(v["log_replica_updates"]) {
+			return err
 		}
+		st, err := instance.Read(ctx, c, instance.Settings|instance.Channels)
+		o.Replicated = st.Channel != nil || !st.Knows(instance.Channels) && instance.IsOn(v["read_only"])
 		return err
 	})
+	return o, err
 }
 
 // end returns where the server's binlog ends.
@@ -124,7 +124,7 @@ func (s *Server) end(ctx context.Context, version string) (end binlog.Position, 
 // GTIDs returns the transactions that the server has.
 func (s *Server) GTIDs(ctx context.Context) (st instance.State, err error) {
 	err = s.on(ctx, func(c *wire.Client) error {
-		st, err = instance.Need(ctx, c, instance.GTIDs)
+		st, err = instance.Need(ctx, c, instance.Settings|instance.GTIDs)
 		return err
 	})
 	return st, err
@@ -156,9 +156,11 @@ func (s *Server) List(ctx context.Context) (files stream.Files, err error) {
 			if row["Encrypted"] == "Yes" {
 				f.Size -= min(f.Size, source.EncryptionHeader)
 			}
-			files = append(files, f)
-			if f.Size == 0 { // somebody has removed the file without PURGE
-				files = nil
+			switch {
+			case f.Size > 0:
+				files = append(files, f)
+			case len(files) > 0: // somebody has removed the file without PURGE, and a series cannot cross that
+				files, s.removed = nil, f.Name
 			}
 		}
 		return nil

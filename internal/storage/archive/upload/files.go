@@ -248,7 +248,7 @@ func (t *term) storePart(ctx context.Context) error {
 			}
 			return nil // storeFiles comes to it, and the later ones are of no use without it
 		}
-		if current && f.Size-has.Size < maxTail && now.at.Sub(t.stored) < t.Lag/2 {
+		if current && f.Size-has.Size < maxTail && now.at.Sub(t.stored) < t.Lag/2 && t.flushing.Load() == 0 {
 			return nil // the file may end soon, and is then stored whole
 		}
 		if err := t.storeStateFor(ctx, f.Name); err != nil {

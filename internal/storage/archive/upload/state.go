@@ -24,6 +24,7 @@ func publicSettings() []string {
 		history.Key,
 		history.RewoundKey,
 		stream.ImportsKey,
+		stream.GapsKey,
 		stream.OwnFilesKey,
 		formats.UnsyncedKey, // a backup asks no node
 		formats.ServerSettingsKey,
@@ -160,10 +161,10 @@ func (t *term) completeUntil(st stream.Status, ends []binlog.Position) time.Time
 }
 
 // archivedEnds returns archive.State.Ends.
-func (t *term) archivedEnds(st stream.Status) (ends []binlog.Position) {
-	head, open := t.Archive.Split()
+func (u *Uploader) archivedEnds(st stream.Status) (ends []binlog.Position) {
+	head, open := u.Archive.Split()
 	for _, f := range slices.Concat(head[max(0, len(head)-1):], open) {
-		if f.Generation == t.writer.Generation && !st.Empty() {
+		if f.Generation == u.owner.Load().Generation && !st.Empty() {
 			ends = append(ends, binlog.Position{File: f.Name, Pos: f.Size})
 		}
 	}

@@ -84,6 +84,8 @@ type Uploader struct {
 	backupList atomic.Pointer[backups.Listing]
 	// final is archive.State.Final of the last state that was stored since this node leads.
 	final atomic.Bool
+	// flushing counts the calls of Flush that wait.
+	flushing atomic.Int32
 
 	mu       sync.Mutex
 	problems map[task]problem

@@ -417,3 +417,27 @@ func TestCommitsWait(t *testing.T) {
 		n.await(t)
 	})
 }
+
+// TestFlush: the newest transactions are stored at once, and a store that fails keeps nobody waiting.
+func TestFlush(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		in := newStore(t)
+		s, c := newSource(t), archive.Config{Store: in}
+		s.file(3)
+		n := s.node("n1", c)
+		n.await(t)
+		for range 3 {
+			s.transactions(1)
+			receipt, err := n.Flush(t.Context())
+			if end := n.Stream.Status().End; err != nil || receipt.End != end || receipt.Generation != 1 {
+				t.Errorf("got %+v, %v; want %s", receipt, err, end)
+			}
+		}
+		in.set(func(context.Context, string, string) error { return errStore })
+		s.transactions(1)
+		if receipt, err := n.Flush(t.Context()); !errors.Is(err, errStore) {
+			t.Errorf("got %+v, %v", receipt, err)
+		}
+		in.set(nil)
+	})
+}

@@ -17,6 +17,7 @@ kingbus_reboot: auto # for patch: always, never, or auto for after an upgrade
 kingbus_port: 6446 # of primary-listen; HAProxy uses it in each run
 kingbus_node_options: [] # flags for init and join, such as --data-dir=/mnt/kingbus
 kingbus_init_options: [] # flags for init, such as --reads
+kingbus_full_row_metadata: true # binlog_row_metadata=FULL, which stops Maxwell 1.22
 kingbus_archive_gid: 2500
 kingbus_bind_address: 0.0.0.0 # for a server that listens only on a loopback address
 

@@ -5,6 +5,7 @@
     cmd: >-
       kingbus server prepare --yes --json --user {{ kingbus_dba_user }} --password-file -
       --backup-password-file /etc/kingbus-backup/backup.pw {{ '--confirm-gtids' if kingbus_confirm_gtids | bool else '' }}
+      {{ '--full-row-metadata' if kingbus_full_row_metadata | bool and not kb_status.source.address | default('') else '' }}
       {{ kingbus_prepare_options | map('quote') | join(' ') }}
       {% for name in ([kb_source] + kb_prepared) | unique %} {{ name }}={{ hostvars[name].kb_address }}{% endfor %}
     stdin: "{{ kingbus_dba_password }}"
