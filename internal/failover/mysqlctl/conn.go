@@ -239,14 +239,16 @@ func mixedUp(err error) bool {
 
 // session sets the session variables that could disturb the statements of this package. The server may
 // have any global defaults: a time limit for SELECT, a limit for its rows, read-only transactions, or
-// an SQL mode that changes the meaning of strings. The limit of examined rows keeps the regular queries out of the
-// slow log with log_queries_not_using_indexes. Before 8.0.27, it needs a privilege.
+// an SQL mode that changes the meaning of strings.
 const session = "SET NAMES utf8mb4, SESSION sql_mode = '', SESSION autocommit = ON, SESSION max_execution_time = 0, " +
 	"SESSION sql_select_limit = 18446744073709551615, SESSION transaction_read_only = OFF, " +
 	"SESSION completion_type = NO_CHAIN, " +
 	"SESSION sql_big_selects = ON, SESSION group_concat_max_len = 65536, SESSION wait_timeout = 600, " +
-	"SESSION net_read_timeout = 30, SESSION net_write_timeout = 60" +
-	" /*!80027 , SESSION min_examined_row_limit = 1000000 */"
+	"SESSION net_read_timeout = 30, SESSION net_write_timeout = 60"
+
+// quiet keeps the regular queries of a session out of the slow log with log_queries_not_using_indexes. At a MySQL, only
+// an administrator may set it.
+const quiet = "SESSION min_examined_row_limit = 1000000"
 
 // On connects to a server, and calls f with the connection.
 func On(ctx context.Context, s Server, f func(Conn) error) error { return Dialer(Dial).On(ctx, s, f) }

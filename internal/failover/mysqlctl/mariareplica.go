@@ -14,7 +14,7 @@ var mariaSession = []string{
 	"SET NAMES utf8mb4, SESSION sql_mode = '', SESSION autocommit = ON, SESSION max_statement_time = 0, " +
 		"SESSION sql_select_limit = 18446744073709551615, SESSION completion_type = NO_CHAIN, " +
 		"SESSION sql_big_selects = ON, SESSION group_concat_max_len = 65536, SESSION wait_timeout = 600, " +
-		"SESSION net_read_timeout = 30, SESSION net_write_timeout = 60, SESSION min_examined_row_limit = 1000000",
+		"SESSION net_read_timeout = 30, SESSION net_write_timeout = 60",
 	"SET SESSION TRANSACTION READ WRITE",
 }
 

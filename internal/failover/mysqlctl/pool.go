@@ -89,10 +89,14 @@ func (p pooled) connect(ctx context.Context, s Server, at *slot) (c Client, unti
 	}
 	c, err = p.dial(ctx, s)
 	until = time.Now().Add(p.life)
-	if err == nil && p.life == lastFor && (Conn{Client: c}).Scarce(ctx) {
+	if err != nil || p.life != lastFor {
+		return c, until, err
+	}
+	_, _ = c.Exec(ctx, "SET "+quiet) // the work does not depend on it
+	if (Conn{Client: c}).Scarce(ctx) {
 		until = time.Now()
 	}
-	return c, until, err
+	return c, until, nil
 }
 
 // Scarce reports whether an administrator or the link of the next leader may need this connection.

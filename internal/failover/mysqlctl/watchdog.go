@@ -121,7 +121,7 @@ func (w *Watchdog) prepare(ctx context.Context, session binlogClient, s Server) 
 		return err
 	}
 	w.Direct = w.Direct && sameSocket(host, session.Conn().NetConn().LocalAddr().String())
-	return c.exec(ctx, "SET SESSION wait_timeout = 31536000, SESSION long_query_time = 3600")
+	return c.exec(ctx, "SET SESSION wait_timeout = 31536000, SESSION long_query_time = 3600, "+quiet)
 }
 
 // ownHost returns the address of this session as the server sees it, or errFull.
