@@ -43,7 +43,9 @@ func (r *run) cascadeFromParents(seen []lexer.TableName) []Note {
 	for _, k := range keys {
 		n := k.Parent()
 		if k.OnDelete != "" {
-			of[n] = append(of[n], k)
+			for _, name := range r.hints.namesOf(n) {
+				of[name] = append(of[name], k)
+			}
 		} else if r.tables.Match(k.Schema, k.Table) && cmp.Or(r.last(n, true), r.last(n, false)) != nil {
 			hidden = []Note{{NoteCascade, fmt.Sprintf("the binlog lacks the rows that foreign keys "+
 				"change, and the account at the source cannot see whether %s of %s does that. Grant it REFERENCES",
@@ -92,17 +94,24 @@ func (r *run) formerCascade(seen []lexer.TableName) ([]Note, error) {
 	for n := range r.hints.asked {
 		ancestors[folded(n.Schema, n.Table)] = true
 	}
-	for _, child := range slices.SortedFunc(maps.Keys(r.hints.unlinked), compareNames) {
-		drop := r.hints.unlinked[child]
-		if !ancestors[child] && !r.wants(child, drop.at) {
-			continue
+	follows := func(drop alteration) bool {
+		before := func(deletes bool) func(lexer.TableName) bool {
+			return func(n lexer.TableName) bool { return drop.at.After(r.last(n, deletes).first) }
 		}
-		for i, n := range slices.Concat(deleted, updated) {
-			if drop.at.After(r.last(n, i < len(deleted)).first) {
-				text := fmt.Sprintf("rows of %s have changed before %s dropped a constraint of %s. If that was a "+
-					"cascading foreign key, the binlog lacks the rows that it has changed", n, drop.name, child)
-				return []Note{{NoteCascade, text, true}}, nil
-			}
+		return slices.ContainsFunc(deleted, before(true)) || slices.ContainsFunc(updated, before(false))
+	}
+	const lacks = "a cascading foreign key, the binlog lacks the rows that it has changed before that"
+	for _, child := range slices.SortedFunc(maps.Keys(r.hints.unlinked), compareNames) {
+		if drop := r.hints.unlinked[child]; (ancestors[child] || r.wants(child, drop.at)) && follows(drop) {
+			text := fmt.Sprintf("%s has dropped a constraint of %s. If that was %s", drop.name, child, lacks)
+			return []Note{{NoteCascade, text, true}}, nil
+		}
+	}
+	for _, n := range slices.SortedFunc(maps.Keys(r.hints.asked), compareNames) {
+		drop, is := r.hints.dropped[folded(n.Schema, n.Table)]
+		if is && !r.tables.Match(n.Schema, n.Table) && follows(drop) {
+			text := fmt.Sprintf("%s has dropped the parent table %s. If it had %s", drop.name, n, lacks)
+			return []Note{{NoteCascade, text, true}}, nil
 		}
 	}
 	return nil, nil

@@ -312,6 +312,9 @@ func (c *collector) explain(v *view) bool {
 	default:
 		c.lacking = v.missing
 	}
+	if named && len(c.filter.where) > 0 {
+		c.hints.saw(v.name).judge(c.tx.Position, v.missing == "")
+	}
 	c.tested = c.tested || v.missing == "" || !named
 	c.hints.misfit = cmp.Or(c.hints.misfit, v.misfit)
 	c.hints.fits = c.hints.fits || v.missing == "" && v.misfit == ""

@@ -24,7 +24,9 @@ func (r *run) needs(f *scan.Frame) bool {
 // foreign key of one of its ancestors.
 func (r *run) needsDDL(f *scan.Frame) bool {
 	for s := range f.Statements() {
-		if e := s.Effect(); r.touches(e, f.From) || !r.req.ByName && (len(e.Moves) > 0 || e.DropsConstraint) {
+		e := s.Effect()
+		unlinks := e.DropsConstraint || e.Drops && e.Object == scan.TableObject
+		if r.touches(e, f.From) || !r.req.ByName && (len(e.Moves) > 0 || unlinks) {
 			return true
 		}
 	}

@@ -35,8 +35,10 @@ type hints struct {
 	down   error // why the source is not asked, or nil
 	// unanswered says that cascades has not got the definition of a table that the source may have.
 	unanswered bool
-	// unlinked has the newest DDL that has dropped a constraint, by table in lower case.
-	unlinked map[lexer.TableName]alteration
+	// unlinked has the newest DDL that has dropped a constraint, and dropped the newest that has dropped the table.
+	// former has the names that a table had before a RENAME. The keys are in lower case.
+	unlinked, dropped map[lexer.TableName]alteration
+	former            map[lexer.TableName][]lexer.TableName
 	// otherCase has a text for each table that is left out because of its case.
 	otherCase []string
 }
@@ -45,6 +47,18 @@ type hints struct {
 type activity struct {
 	changes          tablelist.Changes
 	deleted, updated newest
+	// has and lacks say that some of its rows have the columns of Filter.Where, and that some do not. judged is the
+	// oldest of both kinds.
+	has, lacks bool
+	judged     binlog.Position
+}
+
+// judge notes whether the rows of a transaction have the columns of Filter.Where.
+func (a *activity) judge(at binlog.Position, has bool) {
+	a.has, a.lacks = a.has || has, a.lacks || !has
+	if a.judged.File == "" || a.judged.After(at) {
+		a.judged = at
+	}
 }
 
 // newest is the newest change of one kind.
@@ -95,21 +109,69 @@ func (a *activity) add(tx *scan.Transaction, e *scan.Event) {
 	}
 }
 
-// record notes DDL that may have dropped a foreign key.
+// record notes DDL that may have dropped a foreign key, or renamed its parent.
 func (h *hints) record(tx *scan.Transaction, e scan.Effect) {
-	if !e.DropsConstraint || len(e.Tables) == 0 {
+	if e.Kind != scan.DDL || len(e.Tables) == 0 {
 		return
 	}
 	if h.unlinked == nil {
-		h.unlinked = map[lexer.TableName]alteration{}
+		h.unlinked, h.dropped = map[lexer.TableName]alteration{}, map[lexer.TableName]alteration{}
+		h.former = map[lexer.TableName][]lexer.TableName{}
 	}
-	n := folded(e.Tables[0].Schema, e.Tables[0].Table)
-	if len(h.unlinked) >= maxSeen {
-		n = lexer.TableName{} // any table
+	note := func(list map[lexer.TableName]alteration, n lexer.TableName) {
+		if n = folded(n.Schema, n.Table); len(list) >= maxSeen {
+			n = lexer.TableName{} // any table
+		}
+		if known, has := list[n]; !has || tx.Position.After(known.at) {
+			list[n] = alteration{tx.Position, nameOf(tx)}
+		}
 	}
-	if known, has := h.unlinked[n]; !has || tx.Position.After(known.at) {
-		h.unlinked[n] = alteration{tx.Position, nameOf(tx)}
+	if e.DropsConstraint {
+		note(h.unlinked, e.Tables[0])
 	}
+	for _, n := range e.Tables {
+		if e.Drops && e.Object == scan.TableObject {
+			note(h.dropped, n)
+		}
+	}
+	for _, m := range e.Moves {
+		switch to := folded(m.To.Schema, m.To.Table); {
+		case !e.Renames || slices.Contains(h.former[to], m.From):
+		case len(h.former) >= maxSeen || len(h.former[to]) >= maxSeen:
+			note(h.unlinked, lexer.TableName{})
+		default:
+			h.former[to] = append(h.former[to], m.From)
+		}
+	}
+}
+
+// namesOf returns the present name of a table, and then those that it may have had.
+func (h *hints) namesOf(n lexer.TableName) []lexer.TableName {
+	names, known := []lexer.TableName{n}, map[lexer.TableName]bool{n: true}
+	for i := 0; i < len(names); i++ {
+		for _, from := range h.former[folded(names[i].Schema, names[i].Table)] {
+			if h.seen[from] == nil { // with lower_case_table_names, only the statement has capitals
+				from = folded(from.Schema, from.Table)
+			}
+			if !known[from] {
+				names, known[from] = append(names, from), true
+			}
+		}
+	}
+	return names
+}
+
+// renamedColumns returns the notes about tables whose rows have a column of Filter.Where only on one side of some DDL.
+// A column that was only added cannot have had another name.
+func (r *run) renamedColumns(seen []lexer.TableName) (list []Note) {
+	for _, n := range seen {
+		a, ddl := r.hints.seen[n], newestIn(r.defs.reshaped, n)
+		if a.has && a.lacks && ddl.name != "" && ddl.at.After(a.judged) {
+			list = append(list, Note{NoteNoColumn, fmt.Sprintf("only some rows of %s have the column %s, so DDL such "+
+				"as that in %s may have renamed it. Search for its other name too", n, r.lacking, ddl.name), true})
+		}
+	}
+	return list
 }
 
 // explanations returns the notes of the hints, at the end of a search.
@@ -122,6 +184,7 @@ func (r *run) explanations() (list []Note, err error) {
 		list = append(list, Note{NoteValue, h.misfit, !h.fits && r.summary.Matches == 0})
 	}
 	seen := slices.SortedFunc(maps.Keys(h.seen), compareNames)
+	list = append(list, r.renamedColumns(seen)...)
 	mayCascade := (r.hasKind(scan.Delete) || r.hasKind(scan.Update)) && (r.statement == nil || r.statement.rows) &&
 		slices.ContainsFunc(seen, func(n lexer.TableName) bool {
 			return cmp.Or(r.last(n, true), r.last(n, false)) != nil
@@ -333,8 +396,10 @@ func (r *run) cascadeCause(k schema.ForeignKey) string {
 		chain = append(chain, k.Parent())
 	}
 	for i := 0; i < len(chain); i++ {
-		if cause := r.cause(chain[i], true); cause != "" {
-			return cause
+		for _, name := range r.hints.namesOf(chain[i]) { // a foreign key follows its parent through a RENAME
+			if cause := r.cause(name, true); cause != "" {
+				return cause
+			}
 		}
 		parents, _ := r.parentsOf(chain[i]) // hints.unanswered has the error
 		for _, further := range parents {
@@ -343,7 +408,7 @@ func (r *run) cascadeCause(k schema.ForeignKey) string {
 			}
 		}
 	}
-	if acts(k.OnUpdate) && r.hasKind(scan.Update) && r.last(k.Parent(), false) != nil {
+	if acts(k.OnUpdate) && r.hasKind(scan.Update) {
 		return r.keyCause(k)
 	}
 	return ""
@@ -352,13 +417,18 @@ func (r *run) cascadeCause(k schema.ForeignKey) string {
 // keyCause describes an update in the range that has changed the key to which k refers, or returns "". Few updates do
 // that, so one whose columns cannot be read counts only if nothing matches.
 func (r *run) keyCause(k schema.ForeignKey) string {
-	for _, column := range k.ParentColumns {
-		switch m, known := r.changeOf(k.Parent(), column); {
-		case m != nil:
-			return fmt.Sprintf("%s has changed the column %s of %s", cmp.Or(m.GTID, m.Position.String()), column,
-				k.Parent())
-		case !known && r.summary.Matches == 0:
-			return r.cause(k.Parent(), false)
+	for _, parent := range r.hints.namesOf(k.Parent()) {
+		if r.last(parent, false) == nil {
+			continue
+		}
+		for _, column := range k.ParentColumns {
+			switch m, known := r.changeOf(parent, column); {
+			case m != nil:
+				name := cmp.Or(m.GTID, m.Position.String())
+				return fmt.Sprintf("%s has changed the column %s of %s", name, column, parent)
+			case !known && r.summary.Matches == 0:
+				return r.cause(parent, false)
+			}
 		}
 	}
 	return ""

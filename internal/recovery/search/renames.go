@@ -189,7 +189,7 @@ func (r *run) renameNotes() (list []Note) {
 		if r.summary.From.After(c.at) || c.how == left && !inRange {
 			continue
 		}
-		other, text := c.From, ""
+		other, code, text := c.From, NoteRenamed, ""
 		switch c.how {
 		case followed:
 			list = append(list, Note{Code: NoteRenamed, Text: fmt.Sprintf("%s has renamed %s to %s, so the search also "+
@@ -198,8 +198,7 @@ func (r *run) renameNotes() (list []Note) {
 		case swapped:
 			text = fmt.Sprintf("%s has replaced %s by %s", c.name, c.To, c.From)
 			if inRange && r.hasKind(scan.Delete) {
-				text += ". That may have removed rows, and the binlog lacks them"
-				list = append(list, Note{Code: NoteRemoved, Text: text})
+				code, text = NoteRemoved, text+". That may have removed rows, and the binlog lacks them"
 			}
 		case joined:
 			text = fmt.Sprintf("%s has moved rows of %s into %s", c.name, c.From, c.To)
@@ -211,9 +210,10 @@ func (r *run) renameNotes() (list []Note) {
 		})
 		misses := !mirrors && !r.tables.Match(other.Schema, other.Table) && r.hasChanges(other)
 		if misses {
+			code = NoteRenamed
 			text += fmt.Sprintf(". The changes of %s are not listed: add that table to the search", other)
 		}
-		list = append(list, Note{NoteRenamed, text, misses})
+		list = append(list, Note{code, text, misses})
 	}
 	return list
 }

@@ -141,6 +141,37 @@ func TestDroppedKey(t *testing.T) {
 	}
 }
 
+// TestFormerParents: t now refers to p, which had another name, or is gone with its own foreign keys.
+func TestFormerParents(t *testing.T) {
+	keys := []schema.ForeignKey{foreignKey("t", "p", "CASCADE")}
+	for _, c := range []struct {
+		table, steps string
+		want         bool
+	}{
+		{"d.t", "-a; RENAME TABLE a TO p", true},
+		{"d.t*", "-a; RENAME TABLE a TO b; ALTER TABLE b RENAME p", true},
+		{"d.t", "-a; RENAME TABLE a TO b", false},
+		{"d.t", "-a; DROP TABLE p", true},
+		{"d.t", "DROP TABLE p; -a", false},
+		{"d.t", "-a; DROP TABLE b", false},
+	} {
+		for _, b := range []*scantest.Binlog{story(0, c.steps), story(1, c.steps), inOneFile(c.steps)} {
+			s := &Searcher{Binlog: b}
+			s.ForeignKeys = func(context.Context) ([]schema.ForeignKey, error) { return keys, nil }
+			s.Define = func(_ context.Context, _, name string) (*schema.Table, error) {
+				if name != "t" {
+					return nil, schema.ErrNotFound
+				}
+				return &schema.Table{Parents: keys}, nil
+			}
+			req := Request{Filter: Filter{Tables: []string{c.table}, Kinds: []string{"delete"}}}
+			if got := find(t, s, req, true); got.Incomplete != c.want {
+				t.Errorf("%+v: %+v", c, got.notes)
+			}
+		}
+	}
+}
+
 // TestCaseOfTables: case matters only if the source has both tables.
 func TestCaseOfTables(t *testing.T) {
 	for _, c := range []struct{ pattern, source, want string }{
