@@ -99,6 +99,9 @@ func (r Request) findDrop(ctx context.Context, find Search) (Drop, error) {
 	case last.renamedBy != "":
 		return last.Drop, fmt.Errorf("%s did not exist at its last DROP, because %s has renamed it. "+
 			"--before-gtid %[2]s restores it as it was then", n, last.renamedBy)
+	case last.unread != "":
+		return last.Drop, fmt.Errorf("it is unknown whether %s was dropped again after %s: %s. If that is the "+
+			"statement that you mean, add --before-gtid %[2]s", n, last.GTID, last.unread)
 	case last.laterDDL:
 		last.Warnings = append(last.Warnings, fmt.Sprintf("%s has later DDL, too. %s", n, otherMoment(n)))
 	}
@@ -137,6 +140,8 @@ type removal struct {
 	position binlog.Position
 	// laterDDL means that the range has DDL of the table after it.
 	laterDDL bool
+	// unread says why the search may have missed a later one.
+	unread string
 	// The table did not exist then: the transaction renamedBy had renamed it, or with idle, it had never existed.
 	renamedBy string
 	idle      bool
@@ -151,7 +156,7 @@ func (r Request) dropBefore(ctx context.Context, find Search, in search.Request)
 	var found search.Match
 	err = find.recent(ctx, in, func(l search.Line) error {
 		if l.Note != nil && l.Note.Incomplete {
-			d.Warnings = append(d.Warnings, "a later DROP may be missing: "+l.Note.Text)
+			d.unread = l.Note.Text
 		}
 		if l.Match != nil && l.Match.Time.Before(in.Since) {
 			return errNoDrop

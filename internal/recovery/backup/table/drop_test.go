@@ -48,6 +48,21 @@ func searchOf(purged bool, all ...search.Match) Search {
 
 var tableT = Request{From: lexer.TableName{Schema: "d", Table: "t"}}
 
+// TestUnreadDrop: a node that is behind may lack the DROP that the operator means.
+func TestUnreadDrop(t *testing.T) {
+	behind := func(ctx context.Context, r search.Request, values bool, each func(search.Line) error) error {
+		note := search.Note{Code: search.NoteBehind, Text: "the node is behind", Incomplete: true}
+		if err := each(search.Line{Note: &note}); err != nil {
+			return err
+		}
+		return searchOf(false, logged("DROP TABLE `t`"))(ctx, r, values, each)
+	}
+	_, err := tableT.FindDrop(t.Context(), behind)
+	if err == nil || !strings.HasSuffix(err.Error(), "add --before-gtid 1") {
+		t.Errorf("got %v, want a refusal with the GTID of the DROP", err)
+	}
+}
+
 func TestFindDrop(t *testing.T) {
 	abandoned := logged("DROP TABLE `t`")
 	abandoned.Abandoned = true
