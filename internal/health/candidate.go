@@ -88,12 +88,18 @@ func logs(name, need string) func(*Case) Findings {
 			f.spares, f.Lacks = ClaimCDC, c.lacks(LacksVariable, name)
 			return Findings{f}
 		}
-		has := c.Variables[name]
-		f := c.setting(name, need, fmt.Sprintf("its %s is %s, and CDC tools and undo need %s", name, has, need))
+		has, who := c.Variables[name], "CDC tools and undo"
+		if has == RowsWithoutDuplicates {
+			who = "CDC tools"
+		}
+		f := c.setting(name, need, fmt.Sprintf("its %s is %s, and %s need %s", name, has, who, need))
 		f.Next, f.spares = "open sessions keep the old value, so let the applications connect again", BlocksSwitchover
 		return when(need != "" && c.Has(name) && has != need, f)
 	}
 }
+
+// RowsWithoutDuplicates is the binlog_row_image of MariaDB that logs an unchanged value once. Undo can use it.
+const RowsWithoutDuplicates = "FULL_NODUP"
 
 func noColumnNames(c *Case) Findings {
 	return when(c.Has(RowMetadata) && c.Variables[RowMetadata] != "FULL" && c.Backup == nil, Finding{

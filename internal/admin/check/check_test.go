@@ -54,7 +54,7 @@ func brief(r Report) string {
 
 // judged returns the findings of a source with other variables.
 func judged(variables string) health.Findings {
-	st := instance.Of(instancetest.MySQL("").Set(variables).Variables, false)
+	st := instance.Of(instancetest.MySQL("").Set("binlog_row_metadata=FULL "+variables).Variables, false)
 	return health.Judge(health.Case{State: st, Name: "db1"})
 }
 

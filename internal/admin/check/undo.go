@@ -40,7 +40,8 @@ func (r Report) withUndo(s Servers, limits string) Report {
 	for _, f := range r.Obstacles {
 		// What blocks both recovery and CDC keeps kingbus from having the whole binlog.
 		lacksBinlog := f.Concerns(health.Recovery) && f.Concerns(health.CDC) && f.ID != "next_leader"
-		lacksRows := f.Server == s.Source.Name && (f.ID == "binlog_format" || f.ID == "binlog_row_image")
+		lacksRows := f.Server == s.Source.Name && (f.ID == "binlog_format" ||
+			f.ID == "binlog_row_image" && s.Source.State.Variables[f.ID] != health.RowsWithoutDuplicates)
 		if lacksBinlog || lacksRows {
 			f.Goals = only
 			u.Obstacles = append(u.Obstacles, f)

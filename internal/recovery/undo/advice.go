@@ -44,8 +44,8 @@ func (p *Plan) Refusal(req Request, searchCommand string) error {
 			" instead, which keeps later writes to other columns. " + others
 		return newOffer(why, "to also undo the later changes of the same rows, and list them", IncludeLater, others)
 	case len(p.Tables) == 0:
-		others = "See what has happened to a row with `" + searchCommand + " --where`. For all old tables, " +
-			p.useBackup()
+		others = "See what has happened to a row with `" + searchCommand + "` and its flags --table and --where. " +
+			"For all old tables, " + p.useBackup()
 		if follows {
 			others = order + "To also undo the later changes, add " + IncludeLater + " instead. " + others
 		}

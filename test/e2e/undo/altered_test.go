@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kingbus/test/kit/rig"
 )
 
 const threeChanges = "BEGIN; DELETE FROM orders WHERE id = 1; UPDATE orders SET amount = 0 WHERE id = 2; " +
@@ -85,6 +87,31 @@ func (s *site) testAltered(t *testing.T) {
 		e.refused(e.T, gtids(mistake), "--new-table")
 	})
 	s.testNewTable(t)
+	s.testFullMetadata(t)
+}
+
+// testFullMetadata: with the names in the binlog, old rows keep the columns and the members that they had.
+func (s *site) testFullMetadata(t *testing.T) {
+	const setup = `CREATE TABLE t (id INT PRIMARY KEY, state ENUM('open', 'paid'), n INT UNSIGNED);
+		INSERT INTO t VALUES (1, 'open', 4294967295), (2, 'paid', 1)`
+	s.example(t, "full metadata", setup, func(e *example) {
+		before := query(e.T, e.source, "SELECT @@GLOBAL.binlog_row_metadata")[0][0]
+		rig.Execute(e.T, e.source, "SET GLOBAL binlog_row_metadata = FULL")
+		defer rig.Execute(e.T, e.source, "SET GLOBAL binlog_row_metadata = "+before)
+		mistake := gtids(e.write("DELETE FROM t"))
+		e.write("ALTER TABLE t CHANGE state status ENUM('draft', 'open', 'paid'), DROP n")
+		e.apply(e.T, client{via: viaStdin}, e.script(e.T, append(mistake, "--new-table")...))
+		created := query(e.T, e.source, "SHOW TABLES FROM "+e.schema+" LIKE 't_undo%'")[0][0]
+		e.wantSame("SELECT id, state, n FROM "+created+" ORDER BY id",
+			"SELECT 1, 'open', 4294967295 UNION ALL SELECT 2, 'paid', 1")
+
+		e.write("INSERT INTO t VALUES (3, 'paid')")
+		r := finish(e.T, rig.Command(e.Context(), e.T, "binlog", "search", "--table", e.schema+".t", "--since", "1h",
+			"--where", "status=paid", "--server", e.source.Socket, "--user", "root"))
+		if r.code != 8 || !strings.Contains(r.output, "may have renamed it") {
+			e.Errorf("the search lacks the rows from before the column was renamed, but has %v", r)
+		}
+	})
 }
 
 func (s *site) testNewTable(t *testing.T) {
@@ -96,7 +123,12 @@ func (s *site) testNewTable(t *testing.T) {
 			mistake := gtids(e.write("DELETE FROM orders"))
 			e.write("ALTER TABLE orders " + later)
 			e.refused(e.T, mistake, "--new-table")
-			script := e.script(e.T, append(mistake, "--new-table")...)
+			args := slices.Concat(mistake, []string{"--new-table"})
+			if later == "DROP note" {
+				e.refused(e.T, args, "--despite value")
+				args = append(args, "--despite=value")
+			}
+			script := e.script(e.T, args...)
 			names(e.T, e.run(e.T, client{via: viaStdin}, script), "COMMITTED")
 			e.reject(e.T, client{via: viaForce}, script)
 			if later == "DROP note" { // the members of the ENUM are unknown

@@ -36,7 +36,8 @@ func (s *site) undoables() []undoable {
 			later: "ALTER TABLE orders2 MODIFY orders BIGINT; TRUNCATE orders2; FLUSH TABLES"},
 	}
 	if s.maria {
-		return list
+		return append(list, undoable{name: "image without duplicates", setup: orders, mistake: `
+			SET binlog_row_image = FULL_NODUP; UPDATE orders SET amount = NULL; UPDATE orders SET id = id + 10`})
 	}
 	list = append(list, undoable{
 		name:    "invisible primary key",

@@ -251,9 +251,10 @@ func (p *Process) api() (url string, flags []string) {
 }
 
 // ForLatest returns the variables with which a restore to the latest moment asks this node for an upload, as it does on
-// the node's machine. Otherwise, it would wait for half a minute. It returns nil for the arguments of other commands.
+// the node's machine. Otherwise, it would wait for half a minute. It returns nil for the arguments of other commands,
+// or without a node.
 func (p *Process) ForLatest(args []string) []string {
-	if !slices.Contains(args, "latest") && !slices.Contains(args, "--to=latest") {
+	if p == nil || !slices.Contains(args, "latest") && !slices.Contains(args, "--to=latest") {
 		return nil
 	}
 	return []string{
