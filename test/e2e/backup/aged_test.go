@@ -64,12 +64,13 @@ func TestAgedArchive(t *testing.T) {
 	create := func() { made = append(made, s.create(s.source)) }
 	plans := func() {
 		measure("restore into", func() { s.run(0, nil, "restore", "into", s.target(), "--to", "latest", "--dry-run") })
-		table := []string{"restore", "table", "d.lost", "--dry-run", "--server", s.source.Addr(), "--work-dir", s.work}
+		table := []string{"restore", "table", "d.lost", "--as", "d.found", "--dry-run", "--server", s.source.Addr()}
+		table = append(table, "--work-dir", s.work)
 		measure("restore table", func() { s.run(0, nil, slices.Concat(table, s.login)...) })
 		measure("binlog search", read("binlog", "search", "--since", "30m", "--table", "d.lost"))
 	}
 	measure("backup create", create)
-	s.query(s.source, "DROP TABLE d.lost")
+	s.query(s.source, "TRUNCATE d.lost") // after a DROP, the command needs the last seven days
 	s.awaitWhole(direct)
 	measure("backup list", read("backup", "list"))
 	plans()

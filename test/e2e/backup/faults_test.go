@@ -53,7 +53,7 @@ func TestFaults(t *testing.T) {
 			s.interrupt(syscall.SIGKILL)
 
 			s.corrupt(filepath.Join(dir, "backups", second, "*.tar.zst.age"))
-			o := s.restore(first, "--to", "latest", "--despite", "backup")
+			o := s.restore(first, "--to", "latest", "--accept-archive-end", "--despite", "backup")
 			rig.Wants(t, strings.Join(o.Plan.Warnings, "\n"), second+" cannot be used", "FAILED: tables differ")
 			s.checkOwner()
 			rig.AwaitValue(t, s.startRestored("restored", o), "SELECT COUNT(*) FROM d.ledger", "1")
@@ -107,7 +107,8 @@ func (s *site) resumed(archive string) string {
 // refused runs a restore that must fail.
 func (s *site) refused(flags ...string) string {
 	s.Helper()
-	return s.run(1, nil, append([]string{"restore", "--into", s.target(), "--to", "latest"}, flags...)...)
+	args := []string{"restore", "--into", s.target(), "--to", "latest", "--accept-archive-end"}
+	return s.run(1, nil, append(args, flags...)...)
 }
 
 func (s *site) findsDifferences() {
@@ -126,8 +127,8 @@ func (s *site) findsDifferences() {
 
 // findsObstacles checks that a dry run, a wrong version and a missing key leave no directory.
 func (s *site) findsObstacles(newest string) {
-	s.refusedFor("backup", "--to", "latest") // the test has failed
-	s.restore(newest, "--to", "latest", "--dry-run", "--despite=backup")
+	s.refusedFor("backup", "--to", "latest", "--accept-archive-end") // the test has failed
+	s.restore(newest, "--to", "latest", "--accept-archive-end", "--dry-run", "--despite=backup")
 	mysqld, archive := s.mysqld, s.archive
 	s.mysqld = filepath.Join(s.work, "other")
 	s.must(child.WriteScript(s.mysqld, "#!/bin/sh\necho mysqld Ver 8.1.0\n", 0o755))
@@ -143,7 +144,7 @@ func (s *site) findsObstacles(newest string) {
 
 // interrupt sends a signal to a restore whose server runs. No server may stay, and none may start on the target.
 func (s *site) interrupt(signal syscall.Signal) {
-	cmd := s.command("restore", "--into", s.target(), "--to", "latest", "--despite=backup")
+	cmd := s.command("restore", "--into", s.target(), "--to", "latest", "--accept-archive-end", "--despite=backup")
 	s.must(cmd.Start())
 	wait.For(s, "the scratch server", func() error { return wait.That(s.serverRuns(), "none") })
 	s.must(cmd.Process.Signal(signal))

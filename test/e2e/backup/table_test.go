@@ -144,9 +144,10 @@ func TestOldCorruptFile(t *testing.T) {
 	flags := append([]string{"restore", "table", "--server", s.source.Addr(), "--work-dir", s.work, "--yes"},
 		s.login...)
 	restore := func(code int, args ...string) string { return s.run(code, nil, slices.Concat(flags, args)...) }
-	advice := regexp.MustCompile(`--before-gtid \S+`).FindString(restore(1, "idle.*"))
-	restore(0, "busy.*")
-	restore(0, append(strings.Fields(advice), "idle.*")...)
+	for _, name := range []string{"busy.*", "idle.*"} { // the corrupt file could have another DROP
+		advice := regexp.MustCompile(`--before-gtid \S+`).FindString(restore(1, name))
+		restore(0, append(strings.Fields(advice), name)...)
+	}
 	if got := s.query(s.source, "SELECT * FROM idle.t, busy.t"); fmt.Sprint(got) != "[[1 2]]" {
 		t.Errorf("got %v", got)
 	}

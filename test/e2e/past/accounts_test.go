@@ -57,7 +57,8 @@ func (x *site) expectWarnings(o opinion) {
 		if remark.ID == "shared_file_system" || remark.ID == "never_compared" || remark.ID == "machine_unknown" {
 			continue // the node and the servers use one temporary directory and no systemd, and no test compares them
 		}
-		if remark.ID != health.StartsApplier { // these servers keep the configuration of 0.6.0
+		// These servers keep the configuration of 0.6.0.
+		if remark.ID != health.StartsApplier && remark.ID != "no_column_names" {
 			x.t.Errorf("prepare has left out grants: %+v", remark)
 		}
 	}

@@ -45,7 +45,7 @@ func (s *site) testWaysOn(t *testing.T) {
 		script := e.script(e.T, mistake...)
 		e.write(deleteOrder)
 		e.refused(e.T, mistake, "what to do: to undo only the other rows, add --skip-changed\n  kingbus undo ",
-			" --skip-changed\nFor all rows")
+			" --skip-changed\nIf a later transaction is a mistake too", " --include-later\n")
 		r := e.run(e.T, client{via: viaStdin}, script)
 		plain := regexp.MustCompile(`(?m)^(ERROR 1231 [^']*)?kingbus undo: NOTHING IS CHANGED: a row`)
 		if !plain.MatchString(r.output) {

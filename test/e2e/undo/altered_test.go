@@ -100,7 +100,8 @@ func (s *site) testFullMetadata(t *testing.T) {
 		defer rig.Execute(e.T, e.source, "SET GLOBAL binlog_row_metadata = "+before)
 		mistake := gtids(e.write("DELETE FROM t"))
 		e.write("ALTER TABLE t CHANGE state status ENUM('draft', 'open', 'paid'), DROP n")
-		e.apply(e.T, client{via: viaStdin}, e.script(e.T, append(mistake, "--new-table")...))
+		script := e.script(e.T, append(mistake, "--new-table")...)
+		names(e.T, e.run(e.T, client{via: viaStdin}, script), "COMMITTED")
 		created := query(e.T, e.source, "SHOW TABLES FROM "+e.schema+" LIKE 't_undo%'")[0][0]
 		e.wantSame("SELECT id, state, n FROM "+created+" ORDER BY id",
 			"SELECT 1, 'open', 4294967295 UNION ALL SELECT 2, 'paid', 1")

@@ -144,7 +144,7 @@ func (s *site) checkCopies(t *testing.T, server []string) {
 	}
 	search := strings.Fields("binlog search --table alone.t --rows 1 --binlog")
 	names(t, command(t, 0, search, files), "@1", "--server")
-	names(t, command(t, 0, search, files, server), "but the server is at", "later DDL")
+	names(t, command(t, 8, search, files, server), "but the server is at", "later DDL")
 	names(t, command(t, 1, search, []string{files[0], files[2]}), filepath.Base(files[1])+" is missing")
 	names(t, command(t, 2, []string{"undo", "--table", "t", "--binlog", dir}), "--server")
 	must(t, os.Truncate(files[2], 100_000))

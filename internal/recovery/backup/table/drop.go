@@ -71,9 +71,12 @@ const (
 // is a DROP, and is not the only candidate, the error is a *DroppedAgain.
 func (r Request) FindDrop(ctx context.Context, find Search) (all Drop, _ error) {
 	names := r.each(r.From)
+	var ambiguous error // its commands fit only tables that have the same last moment
 	for i, n := range names {
 		d, err := Request{From: n, ignoresCase: r.ignoresCase}.findDrop(ctx, find)
-		if err != nil {
+		if _, again := errors.AsType[*DroppedAgain](err); again {
+			ambiguous = cmp.Or(ambiguous, err)
+		} else if err != nil {
 			return d, err
 		}
 		if i > 0 && d.GTID != all.GTID {
@@ -83,7 +86,7 @@ func (r Request) FindDrop(ctx context.Context, find Search) (all Drop, _ error) 
 		d.Warnings = slices.Compact(slices.Concat(all.Warnings, d.Warnings))
 		all = d
 	}
-	return all, nil
+	return all, ambiguous
 }
 
 func (r Request) findDrop(ctx context.Context, find Search) (Drop, error) {
