@@ -119,7 +119,8 @@ func (h *hints) record(tx *scan.Transaction, e scan.Effect) {
 		h.former = map[lexer.TableName][]lexer.TableName{}
 	}
 	note := func(list map[lexer.TableName]alteration, n lexer.TableName) {
-		if n = folded(n.Schema, n.Table); len(list) >= maxSeen {
+		n = folded(n.Schema, n.Table)
+		if len(list) >= maxSeen {
 			n = lexer.TableName{} // any table
 		}
 		if known, has := list[n]; !has || tx.Position.After(known.at) {

@@ -35,7 +35,7 @@ func (p *Plan) planRowMetadata() {
 		s.Variables[health.RowMetadata] = "FULL"
 		if !s.Persists() {
 			p.Left = append(p.Left, Left{Finding: health.Finding{
-				ID: health.RowMetadata, Server: s.Name, Text: "it loses " + line + " when it restarts",
+				ID: "binlog_row_metadata", Server: s.Name, Text: "it loses " + line + " when it restarts",
 				Config: []string{line},
 			}})
 		}

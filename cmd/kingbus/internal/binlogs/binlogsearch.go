@@ -144,7 +144,8 @@ func binlogSearchCommand(p cli.Process) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if origin.until = req.Until; req.UntilSecondsAgo != nil {
+		origin.until = req.Until
+		if req.UntilSecondsAgo != nil {
 			origin.until = timeAgo(*req.UntilSecondsAgo)
 		}
 		if origin.hasServer() { // the definitions of tables are valid only if no later DDL is missing

@@ -104,7 +104,8 @@ func (f *restoreFlags) run(cmd *cobra.Command, kind restoreKind) error {
 	// A replica gets the rest from the cluster. A restore of tables waits for the source's GTIDs.
 	if !f.fromBackup.into.Replica {
 		f.fromArchive.catchUp = new(catchUp(f.replay.p, f.ask, plan.Latest && kind != ofTables))
-		if f.fromArchive.catchUp.Until = plan.Time; plan.SecondsAgo != nil {
+		f.fromArchive.catchUp.Until = plan.Time
+		if plan.SecondsAgo != nil {
 			f.fromArchive.catchUp.Until = timeAgo(*plan.SecondsAgo)
 		}
 	}
