@@ -145,6 +145,9 @@ func (w *world) useSourceSyncs(ctx context.Context) {
 
 // beginWithSourceSyncs makes the first switchover of a script, which repair needs, and turns the setting on.
 func (w *world) beginWithSourceSyncs(ctx context.Context) {
+	if w.maria { // without a commit, kingbus does not know its GTIDs, and refuses the switchover
+		w.until("the first commit", func() bool { return !w.leader.stored.IsEmpty() })
+	}
 	w.locked(func() { w.machines[0].quiet = true })
 	w.finish(ctx, roster.Switch{To: "db2", Seconds: 10})
 	w.useSourceSyncs(ctx)
