@@ -10,7 +10,8 @@ const rejoinsByItself = "wait, because kingbus is trying to rejoin it. If that f
 func notRejoined(c *Case) Findings {
 	f := Finding{Text: "kingbus does not rejoin it by itself: " + c.Left}
 	if strings.Contains(c.Left, NeedsRebuild) {
-		f.Command, f.Next = c.rejoin(), "the command lists its errant transactions, and asks before it replaces any data"
+		f.Command = c.rejoin()
+		f.Next = "the command lists its errant transactions, and asks before it replaces any data"
 	}
 	return when(c.Left != "" && !c.Replicating, f)
 }

@@ -174,7 +174,8 @@ func (r *run) wants(t lexer.TableName, at binlog.Position) bool {
 
 // touches reports whether a statement at a position may change a table that passes the filter.
 func (r *run) touches(e scan.Effect, at binlog.Position) bool {
-	return r.tables.touchedBy(e) || slices.ContainsFunc(e.Tables, func(t lexer.TableName) bool { return r.wants(t, at) })
+	return r.tables.touchedBy(e) ||
+		slices.ContainsFunc(e.Tables, func(t lexer.TableName) bool { return r.wants(t, at) })
 }
 
 // renameNotes returns the notes about the statements after the beginning of the range. Rows may be missing if a table
@@ -192,8 +193,9 @@ func (r *run) renameNotes() (list []Note) {
 		other, code, text := c.From, NoteRenamed, ""
 		switch c.how {
 		case followed:
-			list = append(list, Note{Code: NoteRenamed, Text: fmt.Sprintf("%s has renamed %s to %s, so the search also "+
-				"lists the changes under the former name", c.name, c.From, c.To)})
+			text = fmt.Sprintf("%s has renamed %s to %s, so the search also lists the changes under the former name",
+				c.name, c.From, c.To)
+			list = append(list, Note{Code: code, Text: text})
 			continue
 		case swapped:
 			text = fmt.Sprintf("%s has replaced %s by %s", c.name, c.To, c.From)

@@ -99,8 +99,8 @@ func (r *run) readLaterOrNote() error {
 	if err == nil || r.ctx.Err() != nil {
 		return err
 	}
-	return r.say("", Note{NoteUnseen, fmt.Sprintf("it is unknown whether a table was renamed or has lost a foreign key "+
-		"after the range: %v", err), true})
+	text := fmt.Sprintf("it is unknown whether a table was renamed or has lost a foreign key after the range: %v", err)
+	return r.say("", Note{NoteUnseen, text, true})
 }
 
 // readLater reads on to the present end of the binlog, and records DDL and the ends of XA transactions.

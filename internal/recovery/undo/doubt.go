@@ -11,8 +11,8 @@ import (
 
 // Doubt is a reason why a script may give wrong rows.
 type Doubt struct {
-	// Code is one of groups, split, connection, removed, partial, check, trigger, gap, added and value. New codes may be
-	// added.
+	// Code is one of groups, split, connection, removed, partial, check, trigger, gap, added and value. New codes may
+	// be added.
 	Code string `json:"code"`
 	Text string `json:"text"`
 }

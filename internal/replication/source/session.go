@@ -109,16 +109,8 @@ func (s *session) run(ctx context.Context) (err error) {
 		return ErrUntilReached
 	}
 	here = s.resumed(resume, here.source)
-	if err := t.listAgain(f, here); err != nil {
+	if pl, err = s.secondPlan(t, f, here, resume, link); err != nil {
 		return err
-	}
-	if pl, err = s.finalPlan(ctx, f, here, resume); err != nil {
-		return err
-	}
-	if pl.purged && (s.cfg.Waited == nil || !s.cfg.Waited(f.id())) {
-		if err := link.NoteGap(ctx); err != nil {
-			return err
-		}
 	}
 	r := receiver{
 		link: link, plan: pl, types: resume.Types, newest: resume.Newest, checksum: checksum,
@@ -134,6 +126,19 @@ func (s *session) run(ctx context.Context) (err error) {
 		}
 	}
 	return s.stream(ctx, f, resume, identity, &r)
+}
+
+// secondPlan returns the plan for an open epoch. It records a gap if that plan skips purged files, and the source may
+// have confirmed commits in them without kingbus.
+func (s *session) secondPlan(t *talk, f *facts, here standing, resume stream.Resume, link Link) (plan, error) {
+	if err := t.listAgain(f, here); err != nil {
+		return plan{}, err
+	}
+	pl, err := s.finalPlan(t.ctx, f, here, resume)
+	if err == nil && pl.purged && (s.cfg.Waited == nil || !s.cfg.Waited(f.id())) {
+		err = link.NoteGap(t.ctx)
+	}
+	return pl, err
 }
 
 // finalPlan is makePlan with the checks that read binlog, at the source or in the stream.

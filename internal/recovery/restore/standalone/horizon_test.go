@@ -91,19 +91,9 @@ func TestArchiveBehind(t *testing.T) {
 			}
 			u, err := local.Open(ctx, local.Config{Archive: b.Catalogue, Horizon: b.Restorer().Horizon(ctx)})
 			must(err)
-			var notes []string
 			filter := search.Filter{Tables: []string{"shop.unseen"}, Since: ago(cmp.Or(tc.since, minute))}
 			filter.Until = ago(tc.until)
-			must(u.Search.Run(ctx, search.Request{Filter: filter}, true, func(l search.Line) error {
-				if l.Note != nil {
-					notes = append(notes, l.Note.Code)
-				}
-				return nil
-			}))
-			behind, misspelled := slices.Contains(notes, search.NoteBehind), slices.Contains(notes, search.NoteNoTable)
-			if behind != tc.behind || misspelled == tc.behind {
-				t.Errorf("the notes are %q", notes)
-			}
+			wantSearchBehind(t, u.Search.Run, filter, tc.behind)
 			wantUndoWarning(t, u, undo.Request{Filter: filter}, !tc.current)
 			wantUndoWarning(t, u, undo.Request{Transactions: []string{historytest.SourceUUID + ":99"}}, !tc.current)
 			goal, err := b.Restorer().Locate(ctx, restore.Moment{Latest: true})
@@ -115,6 +105,25 @@ func TestArchiveBehind(t *testing.T) {
 				t.Errorf("the plan is %+v", plan)
 			}
 		})
+	}
+}
+
+// wantSearchBehind checks that a search without matches blames either the end of the archive, or the table's name.
+func wantSearchBehind(
+	t *testing.T, run func(context.Context, search.Request, bool, func(search.Line) error) error,
+	filter search.Filter, want bool,
+) {
+	t.Helper()
+	var notes []string
+	err := run(t.Context(), search.Request{Filter: filter}, true, func(l search.Line) error {
+		if l.Note != nil {
+			notes = append(notes, l.Note.Code)
+		}
+		return nil
+	})
+	behind, misspelled := slices.Contains(notes, search.NoteBehind), slices.Contains(notes, search.NoteNoTable)
+	if err != nil || behind != want || misspelled == want {
+		t.Errorf("the notes are %q, and the error is %v", notes, err)
 	}
 }
 

@@ -23,8 +23,8 @@ func (u *Uploader) Flush(ctx context.Context) (archive.Receipt, error) {
 		failed := cmp.Or(u.problems[taskClaim].error, u.problems[taskParts].error)
 		u.mu.Unlock()
 		if ends := u.archivedEnds(u.Stream.Status()); done && len(ends) > 0 {
-			owner := u.owner.Load()
-			return archive.Receipt{ClusterID: owner.ClusterID, Generation: owner.Generation, End: ends[len(ends)-1]}, nil
+			owner, end := u.owner.Load(), ends[len(ends)-1]
+			return archive.Receipt{ClusterID: owner.ClusterID, Generation: owner.Generation, End: end}, nil
 		}
 		if failed != nil {
 			return archive.Receipt{}, fmt.Errorf("the leader cannot write into the archive: %w", failed)
