@@ -200,4 +200,4 @@ if (location.search && !location.hash && scrollY === 0 && byId("results")?.offse
 }
 
 if (byId("live")) live();
-for (const part of document.querySelectorAll("#latency, #events")) refresh(part);
+for (const part of document.querySelectorAll("#latency, #all-events")) refresh(part);
