@@ -160,7 +160,7 @@ func TestFixesOfMySQL(t *testing.T) {
 	s.fix("binlog_error_action", "SET GLOBAL binlog_error_action = IGNORE_ERROR")
 	s.fix("gtid_mode", "SET GLOBAL gtid_mode = ON_PERMISSIVE", "SET GLOBAL gtid_mode = OFF_PERMISSIVE",
 		"SET GLOBAL gtid_mode = OFF", "SET GLOBAL enforce_gtid_consistency = OFF")
-	if left := ids(s.judge(s.role)); left != health.SemiSyncOff {
+	if left := ids(s.judge(s.role)); left != "no_column_names "+health.SemiSyncOff { // both need `server prepare`
 		t.Errorf("the source still lacks %s", left)
 	}
 	s.fixReplica(func(option, channel string) string {
@@ -192,7 +192,7 @@ func TestFixesOfMariaDB(t *testing.T) {
 	if err := s.inst.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if left := ids(s.judge(health.Case{})); left != "innodb_flush_log_at_trx_commit" {
+	if left := ids(s.judge(health.Case{})); left != "no_column_names innodb_flush_log_at_trx_commit" {
 		t.Errorf("with the printed configuration, it lacks %s", left)
 	}
 }
