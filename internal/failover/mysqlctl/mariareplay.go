@@ -48,12 +48,17 @@ func (c Conn) mariaOrigin(ctx context.Context) (Origin, error) {
 	return Origin{Replicated: !s.Applied.IsEmpty() && s.Applied.Equal(s.Executed.Position())}, err
 }
 
-// mariaFollow returns the statement that tells a MariaDB how it can replicate from kingbus. It uses
-// only the first node.
+// mariaFollow returns the statement that tells a MariaDB how to replicate from kingbus. It uses only the first node.
+// It must not be a part of a block, because the audit plugin hides the password only in a plain CHANGE MASTER.
 func mariaFollow(from Replication) string {
+	return mariaChannel(from) + ", MASTER_PASSWORD = " + instance.Literal(from.Password)
+}
+
+// mariaChannel is mariaFollow for a channel that has the password.
+func mariaChannel(from Replication) string {
 	first := from.Nodes[0]
-	return fmt.Sprintf("CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_USER = %s, MASTER_PASSWORD = %s, "+
+	return fmt.Sprintf("CHANGE MASTER TO MASTER_HOST = %s, MASTER_PORT = %d, MASTER_USER = %s, "+
 		"MASTER_USE_GTID = slave_pos, MASTER_SSL = 1, MASTER_SSL_VERIFY_SERVER_CERT = 0, "+
 		"MASTER_CONNECT_RETRY = 1, MASTER_HEARTBEAT_PERIOD = 1", instance.Literal(first.Host), first.Port,
-		instance.Literal(from.User), instance.Literal(from.Password))
+		instance.Literal(from.User))
 }

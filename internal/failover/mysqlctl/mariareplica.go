@@ -2,11 +2,13 @@ package mysqlctl
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/mysql/instance"
+	"kingbus/internal/mysql/wire"
 )
 
 // mariaSession does for MariaDB what session does for MySQL.
@@ -95,8 +97,7 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 	from = from.keepingCA(st.Channel, true)
 	if err == nil && st.Channel != nil { // a needless stop could arrive after the next attempt
 		if from.stay && st.Channel.Threads().Applying && v["sessions"] != "ON" && ResumeAt(st, from).Equal(st.Applied) {
-			return c.exec(ctx,
-				mariaBlock("change the channel", mariaClosed, true, restartMaria(mariaFollow(from)+from.tls)))
+			return c.mariaTakeOver(ctx, from)
 		}
 		if err = c.exec(ctx, "STOP SLAVE"); err == nil {
 			st, err = c.State(ctx)
@@ -117,10 +118,23 @@ func (c Conn) mariaDemote(ctx context.Context, from Replication) error {
 	if err := c.exec(ctx, statements...); err != nil {
 		return err
 	}
-	follow := mariaSynced(mariaFollow(from) + from.tls)
-	err = c.withReset(ctx, st.Channel, func() error { return c.exec(ctx, follow, startMariaReplica) })
+	err = c.withReset(ctx, st.Channel, func() error {
+		return c.exec(ctx, mariaFollow(from)+from.tls, mariaSynced(mariaChannel(from)+from.tls), startMariaReplica)
+	})
 	if err != nil || v["sessions"] != "ON" {
 		return err
 	}
 	return c.endSessions(ctx)
+}
+
+// mariaTakeOver changes the channel of a running replica. The server gets all statements at once, so a leader that
+// dies leaves no stopped replica.
+func (c Conn) mariaTakeOver(ctx context.Context, from Replication) error {
+	stop := mariaBlock("change the channel", mariaClosed, true, "STOP SLAVE")
+	start := mariaBlock("restart replication", mariaClosed, true, "START SLAVE")
+	err := c.ExecAll(ctx, stop, mariaFollow(from)+from.tls, start)
+	if _, refused := errors.AsType[*wire.Error](err); refused {
+		_ = c.exec(ctx, start) // with the former channel. The first error says more
+	}
+	return err
 }
