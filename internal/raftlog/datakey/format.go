@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/base/keys"
+
 	"filippo.io/age"
 )
 
@@ -31,7 +33,7 @@ func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.
 
 func (s state) encode(to []age.Recipient) ([]byte, error) {
 	out := bytes.NewBufferString(magic + strings.Join(s.names, " ") + "\n")
-	w, err := age.Encrypt(out, to...)
+	w, err := age.Encrypt(out, keys.Together(to)...)
 	if err != nil {
 		return nil, err
 	}

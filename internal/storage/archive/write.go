@@ -20,6 +20,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/base/keys"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/storage/archive/store"
 )
@@ -237,7 +238,7 @@ func (a *Archive) pack(out io.Writer, compression string, to recipients, write f
 	var secret io.WriteCloser
 	if len(to) > 0 {
 		var err error
-		if secret, err = age.Encrypt(out, to...); err != nil {
+		if secret, err = age.Encrypt(out, keys.Together(to)...); err != nil {
 			return fmt.Errorf("encrypt: %w", err)
 		}
 		p.packed.out = secret

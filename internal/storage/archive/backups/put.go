@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/base/keys"
 	"kingbus/internal/base/pace"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
@@ -276,7 +277,7 @@ func (u *Upload) earlier(ctx context.Context, name string) (Object, error) {
 // send encrypts and stores an object.
 func (u *Upload) send(ctx context.Context, name string, body io.Reader) (o Object, err error) {
 	if to := u.store.archive.Recipients; len(to) > 0 {
-		if body, err = age.EncryptReader(body, to...); err != nil {
+		if body, err = age.EncryptReader(body, keys.Together(to)...); err != nil {
 			return o, fmt.Errorf("encrypt: %w", err)
 		}
 	}
