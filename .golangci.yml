@@ -50,7 +50,7 @@ linters:
       - path: _test\.go$
         linters: [errcheck]
         source: ^\s*defer .+\.Close\(\)$
-      # The archives of all releases have X25519 keys, and so does the age-keygen of the distributions.
+      # The archives up to 0.10.0 have X25519 keys, and so does the age-keygen of the distributions.
       - linters: [staticcheck]
         text: ^SA1019.*filippo\.io/age\.(GenerateX25519Identity|ParseRecipients) is deprecated
 

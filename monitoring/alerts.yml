@@ -63,7 +63,10 @@ groups:
           runbook_url: "file:///usr/share/doc/kingbus/docs/failover.md#rejoin-the-old-source"
           next_step: "kingbus events shows the cause, and kingbus server list whether the old source is a replica again"
       - alert: KingbusNodeDown
-        expr: up{job="kingbus"} == 0
+        # During a maintenance, one node may be down. If it is another one, KingbusPeerDown fires.
+        expr: >-
+          up{job="kingbus"} == 0 unless on (job)
+          (count by (job) (up{job="kingbus"} == 0) == 1 and on (job) kingbus_maintenance_seconds > 0)
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -116,6 +119,7 @@ groups:
         expr: >-
           count by (job) (kingbus_verdict_info{writes="free", failover=~"blocked|after_crash"}) > 0
           unless on (job) kingbus_failover_pause_seconds > 0
+          unless on (job) kingbus_maintenance_seconds > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -268,7 +272,7 @@ groups:
           runbook_url: "file:///usr/share/doc/kingbus/docs/findings.md#source_binlog_short"
           next_step: "kingbus status says how to keep it for a day"
       - alert: KingbusPeerDown
-        expr: kingbus_cluster_peer_up == 0
+        expr: kingbus_cluster_peer_up == 0 unless on (job, peer) kingbus_maintenance_seconds > 0
         for: 2m
         labels: {severity: warning}
         annotations:

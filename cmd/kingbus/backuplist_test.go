@@ -11,7 +11,7 @@ import (
 	"kingbus/internal/admin/api"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/node"
+	"kingbus/internal/node/archiving"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/upload"
@@ -20,7 +20,7 @@ import (
 
 // storeTestedBackup stores an empty directory as a backup that has passed a test.
 func storeTestedBackup(t *testing.T, settings config.Archive) backups.Manifest {
-	a, _, err := node.OpenArchive(t.Context(), settings, nil)
+	a, _, err := archiving.FromSettings(t.Context(), settings, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,6 +57,7 @@ func (s *Server) clusterOf(st api.Status) check.Cluster {
 	if st.Source.State != source.StateWaiting { // otherwise, the error is an old one
 		c.LinkError = st.Source.Error
 	}
+	c.Maintenance, c.Removed = s.maintenanceOf(st.Cluster), s.removedNodes(st.Cluster)
 	if s.cfg.Notifier != nil {
 		c.Notifying = s.cfg.Notifier.Findings(c.Members)
 	}

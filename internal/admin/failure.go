@@ -171,6 +171,7 @@ func knownOfData() []failure {
 		{api.CodeNotFound, roster.ErrNotAccepted, "`kingbus finding list` shows the accepted findings"},
 		{api.CodeConflict, roster.ErrExists, "choose another name, or remove that server first"},
 		{api.CodeConflict, fleet.ErrNoDonor, "fix that for one server, and run `kingbus server rejoin` again"},
+		{api.CodeConflict, roster.ErrInMaintenance, "`kingbus check` shows the maintenance"},
 		{api.CodeConflict, roster.ErrBusy, "`kingbus source switch` shows its progress"},
 		{api.CodeConflict, roster.ErrRewinding, "wait; `kingbus server rewinds` shows the progress"},
 		{api.CodeConflict, rejoin.ErrRejoining, "wait; `kingbus server list` shows the result"},

@@ -452,14 +452,23 @@ func (m *scrape) archive() {
 // findings sends the findings of the cluster, and those of the leader's last look at the managed servers.
 func (m *scrape) findings() {
 	const help = "Findings by their code, which docs/findings.md explains. `server` is a managed server, and `name` " +
-		"a node or a slot. `unknown` is true if kingbus could not check it. Accepted findings are left out."
+		"a node or a slot. `unknown` is true if kingbus could not check it. Accepted findings are left out, " +
+		"and so are those that a maintenance explains."
 	m.gauges("findings", help, []string{"code", "server", "name", "unknown"}, func(give giver) {
 		c, counts := m.s.clusterOf(m.Status), map[[4]string]float64{}
 		for _, f := range append(check.List(c), c.Facts.Findings...) {
-			counts[[4]string{valid(f.ID), valid(f.Server), valid(f.Name), strconv.FormatBool(f.Unknown)}]++
+			if !c.Expects(f.ID, f.Server, f.Name) {
+				counts[[4]string{valid(f.ID), valid(f.Server), valid(f.Name), strconv.FormatBool(f.Unknown)}]++
+			}
 		}
 		for labels, n := range counts {
 			give(n, labels[:]...)
+		}
+	})
+	m.gauges("maintenance_seconds", "How long the absence of the machine in maintenance still raises no alert. `peer` "+
+		"is its node. Missing if there is none.", []string{"peer"}, func(give giver) {
+		if now := m.s.maintenanceOf(m.Status.Cluster); now.Node != "" {
+			give(now.Quiet().Seconds(), valid(now.Node))
 		}
 	})
 }

@@ -18,6 +18,7 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/budget"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/hook"
@@ -73,7 +74,9 @@ func gather(t *testing.T) metrics {
 	sent.AfterAck(dump, binlog.Position{})
 	described := map[string]bool{}
 	registry := prometheus.NewPedanticRegistry()
-	for _, c := range []prometheus.Collector{collector{newServer(t, full(), exporter{})}, m} {
+	s := newServer(t, full(), exporter{})
+	s.cfg.Maintenance = func() roster.Maintenance { return roster.Maintenance{Node: full().Cluster.Members[0].Name} }
+	for _, c := range []prometheus.Collector{collector{s}, m} {
 		if err := registry.Register(c); err != nil {
 			t.Fatal(err)
 		}

@@ -6,6 +6,9 @@ import (
 
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/webhook"
+	"kingbus/internal/base/formats"
+	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/settings/notifying"
 )
 
 // View returns what the status contributes to notifications. It asks no MySQL server.
@@ -27,4 +30,17 @@ func (s *Server) testNotifications(ctx context.Context, _ *http.Request, _ api.N
 		err = &failure{code: api.CodeConflict, err: err}
 	}
 	return api.Notified{Accepted: accepted}, "send a test notification", err
+}
+
+func (s *Server) setNotifications(ctx context.Context, _ *http.Request, c notifying.Change) (string, error) {
+	if s.cfg.Notifier == nil {
+		return "", fail(api.CodeConflict, "this node sends no notifications")
+	}
+	if err := c.Check(); err != nil {
+		return "", &failure{code: api.CodeBadRequest, err: err}
+	}
+	if format := s.snapshot().Cluster.Format; format < formats.NotifyURLs {
+		return "", meta.TooEarly("an address for notifications in the cluster", formats.NotifyURLs, format)
+	}
+	return "set the addresses for notifications", s.cfg.Notifier.Set(ctx, c)
 }

@@ -50,7 +50,8 @@ func (s *Server) clusterRoutes() []route {
 		serveRead(s, api.OpListEvents, s.listEvents),
 		serveRead(s, api.OpGetCluster, s.cluster),
 		serveChange(s, api.OpAddNode, s.addNode),
-		s.serveNamed(api.OpRemoveNode, "remove %s", s.cfg.Group.Remove),
+		s.serveNamed(api.OpRemoveNode, "remove %s", s.removeNode),
+		s.serveNamed(api.OpForgetNode, "note that the disk of %s is wiped", s.forgetNode),
 		s.serveNamed(api.OpPromoteNode, "promote %s", s.cfg.Group.Promote),
 		s.serveNamed(api.OpTransferLeadership, "make %s the leader", s.cfg.Group.Transfer),
 		s.serveAction(api.OpFinishUpgrade, s.finishUpgrade),
@@ -69,6 +70,7 @@ func (s *Server) sourceRoutes() []route {
 		s.serveAction(api.OpLeaveSource, s.leaveSource),
 		serveLines(s, api.OpBeginHistory, s.newHistory),
 		serveExchange(s, api.OpBeginEmergency, s.beginEmergency),
+		serveChange(s, api.OpSetNotifications, s.setNotifications),
 		serveExchange(s, api.OpTestNotifications, s.testNotifications),
 	}
 }
@@ -100,6 +102,8 @@ func (s *Server) serverRoutes() []route {
 		serveRead(s, api.OpListComparisons, s.comparisons),
 		serveExchange(s, api.OpRecordComparison, s.recordComparison),
 		serveChange(s, api.OpRecordCompareRun, s.recordCompareRun),
+		serveRead(s, api.OpGetMaintenance, s.getMaintenance),
+		serveExchange(s, api.OpMaintain, s.maintain),
 		serveExchange(s, api.OpHandOver, s.handOver),
 		serveChange(s, api.OpChangeServer, s.changeServer),
 		serveRead(s, api.OpGetReplicaCA, s.clusterCA),

@@ -24,6 +24,8 @@ import (
 	"kingbus/internal/admin/webhook"
 	"kingbus/internal/base/budget"
 	"kingbus/internal/base/logging"
+	"kingbus/internal/failover/maintenance"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/routing"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/raftlog/cluster"
@@ -65,6 +67,11 @@ type Config struct {
 	Undo       Undoer   // optional
 	// Memory counts the buffers of the requests for transactions. It may be nil.
 	Memory *budget.Budget
+	// Maintain is maintenance.Keeper.Step, and Maintenance returns the present record. Both may be nil, and so may
+	// Removals.
+	Maintain    func(context.Context, maintenance.Request) (maintenance.Progress, error)
+	Maintenance func() roster.Maintenance
+	Removals    Removals
 	// Notifier may be nil.
 	Notifier *webhook.Notifier
 	// Emergency is routing.Emergency.Begin. Optional.

@@ -90,7 +90,7 @@ func coldLogins(c *Case) Findings {
 			}
 		}
 	}
-	f, connect := Finding{spares: Remark}, "connect"
+	f, connect := Finding{}, "connect"
 	if !known && len(has.Lists[instance.CachedLogins]) > 0 && !c.Source.On("require_secure_transport") {
 		f, connect = Finding{Unknown: true}, "may connect"
 		for _, u := range c.Source.Users.All {

@@ -46,7 +46,7 @@ func TestDifferences(t *testing.T) {
 		{listed("mysql.func", "", "f"), Remark, "the source lacks: f "},
 		{both(listed("mysql.func", "f", "f"), denied("mysql.func")), 0, ""},
 		{both(denied("mysql.component"), func(s *site) { s.source.Set("policy.length=8") }), Remark, "policy.length"},
-		{plainClient, Warning, "shop@% connect without TLS"},
+		{plainClient, Remark, "shop@% connect without TLS"},
 		{both(plainClient, denied("FROM performance_schema.threads WHERE conn")), Remark, "shop@% may connect"},
 		{both(plainClient, listed("mysql.user", "shop@%", "")), 0, ""},
 		{schedulers("ON", "OFF"), 0, ""},

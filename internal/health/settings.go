@@ -84,6 +84,7 @@ func otherSettings(c *Case) (all Findings) {
 			Next:   "give both the same value, or applications behave differently after a switchover. " + optionsAdvice,
 			Detail: name + " = " + c.Variables[name] + " after " + c.Source.Variables[name], spares: promotion,
 		}
+		f.Variable = name
 		if name == machineZone && c.knowsMachineZones() {
 			f.Text = fmt.Sprintf("its system_time_zone '%s' has the offsets %s in January and July, and the source's "+
 				"'%s' has %s", c.Variables[name], c.MachineZone, c.Source.Variables[name], c.Source.MachineZone)

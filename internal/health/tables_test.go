@@ -11,7 +11,7 @@ import (
 func TestTablesBlockOnlyCopies(t *testing.T) {
 	const slow = instance.Tables | instance.Files | instance.Schema | instance.Keyless
 	for _, r := range rules {
-		if r.part&slow != 0 && (r.source|r.replica)&^(BlocksCopy|anyBackup|Warning) != 0 {
+		if r.part&slow != 0 && (r.source|r.replica)&^(BlocksCopy|anyBackup|Warning|Remark) != 0 {
 			t.Errorf("%s needs the tables, and blocks more than a copy or a backup", r.id)
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"kingbus/internal/admin/enroll"
 	"kingbus/internal/admin/webhook"
 	"kingbus/internal/base/keys"
+	"kingbus/internal/failover/maintenance"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/failover/switchover"
 	"kingbus/internal/node/certificates"
 	"kingbus/internal/node/enrolment"
@@ -23,11 +25,12 @@ import (
 
 // httpAPI is the HTTP API, with the notifications about its status.
 type httpAPI struct {
-	url      string // for the log
-	listener net.Listener
-	server   *admin.Server
-	notifier *webhook.Notifier
-	ended    <-chan struct{} // nil before serve
+	url         string // for the log
+	listener    net.Listener
+	server      *admin.Server
+	notifier    *webhook.Notifier
+	maintenance *maintenance.Keeper
+	ended       <-chan struct{} // nil before serve
 }
 
 func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
@@ -52,6 +55,7 @@ func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
 	a.notifier = n.newNotifier(func() webhook.View { return a.server.View() })
 	commands := switchover.NewCommands(n.servers).WithPorts(n.port.Drainers)
 	commands.RecentDDL = n.recentDDL
+	a.maintenance = n.newMaintenance(commands)
 	servers := managedServers{n.servers.Store, n.servers, n.rejoiner, commands}
 	group := recorded.Group{Node: n.stream.Cluster(), Journal: n.journal, Watcher: n.watcher, Placer: n.placer}
 	a.server, err = admin.New(admin.Config{
@@ -72,6 +76,9 @@ func (n *Node) newAPI(web net.Listener) (*httpAPI, error) {
 		NewHistory:  n.planner().Begin,
 		Emergency:   n.port.Emergency.Begin,
 		Notifier:    a.notifier,
+		Maintain:    a.maintenance.Step,
+		Maintenance: func() roster.Maintenance { return n.servers.Now().Maintenance() },
+		Removals:    n.removals(),
 		Starves:     n.port.Emergency.Starves,
 		Primary:     n.port.Primary,
 		Servers:     recorded.Servers{Servers: servers, Journal: n.journal},

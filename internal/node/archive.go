@@ -11,18 +11,8 @@ import (
 	"kingbus/internal/node/archiving"
 	"kingbus/internal/node/linkstatus"
 	"kingbus/internal/recovery/search"
-	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/slot"
-	"kingbus/internal/storage/archive"
-	"kingbus/internal/storage/archive/store"
 )
-
-// OpenArchive is archiving.FromSettings, for the commands that work without a node.
-func OpenArchive(
-	ctx context.Context, c config.Archive, guard func(store.Store) store.Store,
-) (a *archive.Archive, warning string, err error) {
-	return archiving.FromSettings(ctx, c, guard)
-}
 
 // buildBinlog opens the archive and the catalogue, which begins to list the archive.
 func (n *Node) buildBinlog() {

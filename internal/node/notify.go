@@ -6,13 +6,15 @@ import (
 	"kingbus/internal/admin/webhook"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/notifying"
 )
 
 // newNotifier returns the sender of notifications. status returns the View without the events.
 func (n *Node) newNotifier(status func() webhook.View) *webhook.Notifier {
 	events := meta.NewView(n.stream, journal.Stored)
 	return webhook.New(webhook.Config{
-		Address: n.cfg.ReadURL, Settings: n.stream, Reports: &n.reports, Log: n.log.With("part", "notify"),
+		Address: n.addressFor, Settings: n.stream, Reports: &n.reports, Log: n.log.With("part", "notify"),
 		Marker:  filepath.Join(n.cfg.DataDir, "notified"),
 		Corrupt: func() bool { return n.stream.Cluster().Status().Damaged > 0 },
 		View: func() webhook.View {
@@ -25,4 +27,12 @@ func (n *Node) newNotifier(status func() webhook.View) *webhook.Notifier {
 			return v
 		},
 	})
+}
+
+// addressFor returns an address for notifications. That in the node's own settings wins over the cluster's.
+func (n *Node) addressFor(key string) (config.Secret, error) {
+	if own, err := n.cfg.ReadURL(key); err != nil || !own.IsZero() {
+		return own, err
+	}
+	return notifying.Address(n.stream.Settings(), key)
 }

@@ -30,7 +30,8 @@ const startOrder = "" +
 	"comparison of suspect tables, list of events, marker of the port, primary, watch of the primary, " +
 	"end of orphaned sessions, list of forwarded sessions, end of dead connections, look at a refused source, " +
 	"readiness of the port, watch for events, logins for the next leader, leader placement, " +
-	"report of forwarded connections, admin, notifications, certificates, leadership"
+	"report of forwarded connections, admin, notifications, end of a maintenance, " +
+	"secrets of removed nodes, certificates, leadership"
 
 // TestStart: the parts start in their order, and each one has the others that it needs. The source closes all
 // connections.

@@ -11,7 +11,7 @@ import (
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/mysql/binlog"
-	"kingbus/internal/node"
+	"kingbus/internal/node/archiving"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
@@ -59,7 +59,7 @@ func (t *transfer) record(name string, began time.Time) {
 }
 
 func (t *transfer) withKingbus(ctx context.Context, stored, fetched string) error {
-	a, _, err := node.OpenArchive(ctx, config.Archive{URL: "file://" + stored, IdentityFile: t.key}, nil)
+	a, _, err := archiving.FromSettings(ctx, config.Archive{URL: "file://" + stored, IdentityFile: t.key}, nil)
 	if err != nil {
 		return err
 	}

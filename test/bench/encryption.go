@@ -10,7 +10,7 @@ import (
 
 // encryption compares nodes that have a data key with nodes that have none.
 func (b *bench) encryption(ctx context.Context) error {
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	if err != nil {
 		return err
 	}

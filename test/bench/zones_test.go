@@ -100,7 +100,8 @@ func (t *trio) awaitPlacement(ctx context.Context, near bool) error {
 				return fmt.Errorf("the status lacks %q:\n%s", want, status)
 			}
 		}
-		check, err := child.Through(k.zone.Through(), k.command(ctx, "check", "--goal=no-loss")).CombinedOutput()
+		cmd := k.command(ctx, "check", "--all", "--goal=no-loss")
+		check, err := child.Through(k.zone.Through(), cmd).CombinedOutput()
 		warns := strings.Contains(string(check), "a second round trip")
 		return wait.That(err == nil && warns != near, "check says (%v):\n%s", err, check)
 	})

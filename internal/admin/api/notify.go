@@ -1,5 +1,7 @@
 package api
 
+import "kingbus/internal/settings/notifying"
+
 // OpTestNotifications makes a node call the addresses in its own settings.
 var OpTestNotifications = exchange[None, Notified]("POST /api/v1/notifications/test", "testNotifications", MayChange,
 	"Send a test from this node to its notify-url, and call its heartbeat-url once")
@@ -9,3 +11,8 @@ type Notified struct {
 	// Accepted has the settings whose receivers have accepted the test.
 	Accepted []string `json:"accepted"`
 }
+
+// OpSetNotifications changes the addresses that all nodes share.
+var OpSetNotifications = change[notifying.Change]("POST /api/v1/notifications", "setNotifications", MayChange,
+	"Store the secret addresses of the webhook and the heartbeat in the cluster, or resume them after a recovery",
+	takes("addresses for notifications"))

@@ -51,6 +51,10 @@ type Result struct {
 	Answer Answer      `json:"answer"`
 	// Text says what a yes means, and its limits.
 	Text string `json:"text,omitempty"`
+	// Brief is Text without the limits that each healthy site has, or "" if Text has none of them.
+	Brief string `json:"brief,omitempty"`
+	// KnownExceptions counts the exceptions to the goal that only Text names.
+	KnownExceptions int `json:"known_exceptions,omitempty"`
 }
 
 // goals returns its arguments as a list.

@@ -7,6 +7,7 @@ import (
 
 	"kingbus/internal/base/input"
 	"kingbus/internal/failover/placement"
+	"kingbus/internal/failover/roster"
 	"kingbus/internal/health"
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/cluster"
@@ -60,6 +61,9 @@ type Cluster struct {
 	Stopped []health.Finding
 	// Held means that the cluster keeps an older data format.
 	Held bool
+	// Maintenance is zero unless a member is in maintenance.
+	Maintenance roster.Maintenance
+	Removed     []RemovedNode
 	// Notifying has the findings about notifications, and about the logs of the other nodes.
 	Notifying []health.Finding
 	// Comparing has the findings about the regular comparisons.
@@ -112,6 +116,17 @@ func OfCluster(c Cluster) Report {
 		health.Recovery: recoveryMeaning(c) + accepted(health.ClaimRecovery),
 		health.CDC:      cdcMeaning(c.Reads) + accepted(health.ClaimCDC),
 	}).withUndo(c.Servers, accepted(health.ClaimCDC))
+	own := c.Summary.Loss.Exceptions.Particular()
+	for i, g := range r.Goals {
+		switch {
+		case g.Answer != Yes:
+		case g.Goal == health.NoLoss:
+			r.Goals[i].Brief = strings.TrimSuffix("even if the source fails, "+own.String(), ", ")
+			r.Goals[i].KnownExceptions = len(c.Summary.Loss.Exceptions) - len(own)
+		case g.Goal == health.Recovery:
+			r.Goals[i].Brief = restorable(c) + accepted(health.ClaimRecovery)
+		}
+	}
 	r.FailoverTime, r.Compared = c.Summary.Failover.Estimate, compared
 	if !c.CDCAccount && !c.TableReaders && len(c.Slots) == 0 {
 		return r.WithUnused(health.CDC)
@@ -119,8 +134,8 @@ func OfCluster(c Cluster) Report {
 	return r
 }
 
-// recoveryMeaning returns the limits of a yes for point-in-time recovery.
-func recoveryMeaning(c Cluster) string {
+// restorable says which moments can be restored, and from which backups.
+func restorable(c Cluster) string {
 	text := c.Summary.Restorable.Text
 	if c.Summary.Restorable.Code != verdict.RestorableBackups {
 		text += ". kingbus cannot check a backup of your own"
@@ -128,6 +143,12 @@ func recoveryMeaning(c Cluster) string {
 	if c.Archive != nil && c.Archive.Backups != nil && !c.Archive.Backups.Any() {
 		text += ". The archive has no backup from `kingbus backup create`"
 	}
+	return text
+}
+
+// recoveryMeaning returns the limits of a yes for point-in-time recovery.
+func recoveryMeaning(c Cluster) string {
+	text := restorable(c)
 	if c.Archive != nil && c.Archive.Backups.Any() {
 		text += ". Time and disk space of a restore: " + restorer.CostText(c.Archive.Backups.Test)
 	}

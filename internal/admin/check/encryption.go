@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kingbus/internal/health"
+	"kingbus/internal/raftlog/cluster"
 )
 
 // Encryption describes a node that encrypts its data directory.
@@ -32,16 +33,23 @@ type Encryption struct {
 
 // encryptionReason returns why all copies of the data should be encrypted, or "".
 func (c Cluster) encryptionReason() string {
-	switch s := c.Servers.Source.State; {
-	case s.On("binlog_encryption") || s.On("encrypt_binlog"):
-		return "the source encrypts its binlog"
-	case c.Servers.EncryptedTables || s.On("default_table_encryption") || s.On("innodb_encrypt_tables") ||
-		s.On("aria_encrypt_tables"):
-		return "the source encrypts tables"
+	switch what := c.Servers.Source.State.Encrypts(c.Servers.EncryptedTables); {
+	case what != "":
+		return "the source encrypts " + what
 	case len(c.Encryption) > 0:
 		return "node " + c.Encryption[0].Node + " encrypts its data"
 	}
 	return ""
+}
+
+// PlainNodes returns the nodes that are up, and do not encrypt their data.
+func PlainNodes(members []cluster.MemberStatus, encrypting []Encryption) (names []string) {
+	for _, m := range members {
+		if (m.Self || m.Up) && !slices.ContainsFunc(encrypting, func(e Encryption) bool { return e.Node == m.Name }) {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }
 
 // encryption adds what is stored as plain text, if the site encrypts anything.
@@ -50,13 +58,7 @@ func (f *findings) encryption(c Cluster) {
 	if reason == "" {
 		return
 	}
-	var plain []string
-	for _, m := range c.Members {
-		if (m.Self || m.Up) && !slices.ContainsFunc(c.Encryption, func(e Encryption) bool { return e.Node == m.Name }) {
-			plain = append(plain, m.Name)
-		}
-	}
-	if len(plain) > 0 {
+	if plain := PlainNodes(c.Members, c.Encryption); len(plain) > 0 {
 		f.warn(health.Finding{
 			ID: "node_not_encrypted", Text: reason + ", but the rows are plain text on " + strings.Join(plain, ", "),
 			Next: "set data-key-file or data-key-command, and restart one node at a time: " +

@@ -51,6 +51,10 @@ func (f *findings) collect(c Cluster, servers func()) {
 	f.loggedPasswords(c.Exposure)
 	f.encryption(c)
 	f.closedPorts(c.Voters)
+	f.maintenance(c)
+	for _, n := range c.Removed {
+		f.warn(n.Finding())
+	}
 }
 
 // rotations adds the accounts whose password rotation is unfinished.

@@ -54,7 +54,7 @@ func NewBundle(settings map[string]string, reads bool, now time.Time) (Bundle, e
 		"peer-secret-file": secret(), "admin-token-file": secret(), "admin-read-token-file": secret(),
 	}}
 	if settings["archive"] != "" {
-		identity, err := age.GenerateX25519Identity()
+		identity, err := age.GenerateHybridIdentity()
 		if err != nil {
 			return Bundle{}, fmt.Errorf("make a key for the archive: %w", err)
 		}

@@ -50,6 +50,7 @@ func (c Cluster) View(ctx context.Context) (prepare.View, error) {
 		view.MaySkip, view.SkipsBinlogSync = true, v.Syncs.Code == verdict.SyncsInnoDB
 	}
 	addVoters(&view, st.Voters)
+	view.PlainNodes = check.PlainNodes(st.Cluster.Members, st.Encryption)
 	switch {
 	case s.Connected:
 		view.Connected, view.SemiSync = true, s.SemiSync

@@ -41,7 +41,18 @@ func TestLevels(t *testing.T) {
 		"corrupt log":      {func(w *world) { w.corrupt = "n2" }, critical, false},
 		"corrupt server": {func(w *world) {
 			w.view.Facts.Findings = []health.Finding{{ID: health.SuspectedCorruption, Server: "db2"}}
+		}, warning, true},
+		"a setting during an installation": {func(w *world) {
+			f := health.Finding{ID: health.OtherSettings, Server: "db2", Goals: []health.Goal{health.Failover}}
+			w.view.Facts.Findings = []health.Finding{f}
+		}, warning, true},
+		"no failover": {func(w *world) {
+			w.view.Facts.Auto, w.view.Summary.Failover.Code = true, verdict.FailoverBlocked
 		}, warning, false},
+		"no archiving": {func(w *world) { w.view.Archive.Error = "denied" }, warning, false},
+		"no upkeep": {func(w *world) {
+			w.view.Archive.Error, w.view.Archive.Upkeep = "denied", true
+		}, warning, true},
 		"no semi-sync": {func(w *world) {
 			w.view.Facts.Auto, w.view.Acknowledges, w.view.Summary.Loss.Code = false, false, verdict.LossPossible
 			for _, id := range []string{health.SemiSyncPlugin, health.SemiSyncOff, "sync_binlog"} {

@@ -27,11 +27,13 @@ type Message struct {
 
 // Item is an event, or the beginning or the end of a condition.
 type Item struct {
-	Kind  string    `json:"kind"`
-	Level string    `json:"level"`
-	Code  string    `json:"code"`
-	Names []string  `json:"names,omitempty"`
-	Time  time.Time `json:"time"`
+	Kind  string   `json:"kind"`
+	Level string   `json:"level"`
+	Code  string   `json:"code"`
+	Names []string `json:"names,omitempty"`
+	// Variables are those that differ at a server.
+	Variables []string  `json:"variables,omitempty"`
+	Time      time.Time `json:"time"`
 }
 
 // The kinds and the levels of an Item.
@@ -86,6 +88,16 @@ func (v View) namesIn(e journal.Event) (names []string) {
 	return names
 }
 
+// variablesOf returns the names of the variables that a condition is about. Their values may be secret.
+func (v View) variablesOf(item Item) (names []string) {
+	for _, f := range v.Facts.Findings {
+		if item.Kind == began && f.ID == item.Code && f.Variable != "" && slices.Contains(item.Names, f.Server) {
+			names = append(names, f.Variable)
+		}
+	}
+	return names
+}
+
 // newMessage returns the message with some items.
 func newMessage(v View, items []Item, omitted int) Message {
 	m := Message{Version: 1, Parse: "none", Cluster: v.ID, Node: v.Node, Omitted: omitted}
@@ -94,6 +106,7 @@ func newMessage(v View, items []Item, omitted int) Message {
 		m.Text += ", present source " + quote(m.Source)
 	}
 	for _, item := range items {
+		item.Variables = v.variablesOf(item)
 		item.Time = item.Time.UTC().Truncate(time.Second)
 		m.Items, m.Text = append(m.Items, item), m.Text+"\n"+item.line()
 	}
@@ -112,7 +125,7 @@ func (i Item) line() string {
 		label, meaning = ended, "no longer reported: "+meaning
 	}
 	line := i.Time.Format(time.DateTime) + " UTC " + strings.ToUpper(label) + " " + quote(i.Code)
-	for _, name := range i.Names {
+	for _, name := range slices.Concat(i.Names, i.Variables) {
 		line += " " + quote(name)
 	}
 	return line + ": " + meaning

@@ -28,6 +28,7 @@ import (
 	"kingbus/internal/health/verdict"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/notifying"
 )
 
 const (
@@ -41,7 +42,7 @@ const (
 
 // Config has what a Notifier needs.
 type Config struct {
-	// Address is config.Config.ReadURL.
+	// Address returns the present address for one of config.URLKeys, which may be zero.
 	Address func(key string) (config.Secret, error)
 	View    func() View
 	// Corrupt reports whether this node's log has corrupt entries. It is much cheaper than View.
@@ -65,6 +66,7 @@ type Notifier struct {
 	// Run owns the rest.
 	hook, beat target
 	tracker    tracker
+	restart    restart
 	since      time.Time       // when the webhook was turned on
 	stored     json.RawMessage // the setting, as it was last seen
 	told       *record         // ahead of stored until that is written; nil before the first leader with a webhook
@@ -137,12 +139,15 @@ func (n *Notifier) look(ctx context.Context) {
 	if n.alone {
 		told = append(told, v.ofNode(noLeader))
 	}
-	open := n.tracker.look(time.Now(), slices.Concat(present, n.reported()), told, v)
+	open := n.tracker.look(time.Now(), slices.DeleteFunc(slices.Concat(present, n.reported()), v.expects), told, v)
+	n.restart.look(v)
 	if !n.hook.address.IsZero() {
 		if time.Since(n.hook.skippedAt) >= skipShown && (n.accepts.Load() || !v.Leads) {
 			n.hook.skipped = nil
 		}
-		n.send(ctx, v, told, open)
+		if !v.restarts() { // the events of these two minutes are sent afterwards
+			n.send(ctx, v, told, open)
+		}
 		n.store(ctx, v)
 	}
 	if !n.beat.address.IsZero() {
@@ -174,7 +179,7 @@ func (n *Notifier) send(ctx context.Context, v View, told, open []condition) {
 	var events []Item
 	var numbers []uint64
 	if v.Leads {
-		events, numbers = eventsFrom(n.told.Next, v)
+		events, numbers = eventsFrom(n.told.Next, n.restart.without(v))
 		ageGaps(n.told.Open, open)
 	} else {
 		others := func(c condition) bool { return !isOwn(c) }
@@ -246,12 +251,11 @@ func (n *Notifier) store(ctx context.Context, v View) {
 	}
 }
 
-// heartbeat calls the monitor if this node leads, applications can write, and no fault lasts.
+// heartbeat calls the monitor if this node leads, applications can write, and no outage lasts.
 func (n *Notifier) heartbeat(ctx context.Context, v View, open []condition) {
 	fault := ""
-	i := slices.IndexFunc(open, condition.stopsHeartbeat)
-	if i >= 0 && v.Leads {
-		fault = open[i].Code
+	if v.Leads {
+		fault = v.outage(open)
 	}
 	if fault != "" && fault != n.withheld {
 		n.cfg.Log.Warn("heartbeat withheld", "code", fault, "next_step", "run `kingbus check`")
@@ -285,6 +289,13 @@ func (n *Notifier) try(ctx context.Context, t *target, body []byte) bool {
 func (t *target) rest()       { t.failed, t.due, t.delay = nil, time.Time{}, 0 }
 func (t *target) isSet() bool { return !t.address.IsZero() || t.invalid != nil }
 
+// Set changes the addresses of the cluster.
+func (n *Notifier) Set(ctx context.Context, c notifying.Change) error {
+	return meta.Decide(ctx, n.cfg.Settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
+		return c.Apply(now), nil
+	})
+}
+
 // Test sends one request to each address, and returns the keys of the settings whose receivers have accepted it.
 func (n *Notifier) Test(ctx context.Context) (accepted []string, err error) {
 	test := newMessage(n.cfg.View(), []Item{{Kind: event, Level: info, Code: "test", Time: time.Now()}}, 0)
@@ -294,7 +305,9 @@ func (n *Notifier) Test(ctx context.Context) (accepted []string, err error) {
 	for i, key := range config.URLKeys() {
 		address, err := n.cfg.Address(key)
 		if address.IsZero() {
-			errs[i] = err
+			if err != nil {
+				errs[i] = fmt.Errorf("%s: %w", key, err)
+			}
 			continue
 		}
 		accepted = append(accepted, key)
@@ -311,8 +324,8 @@ func (n *Notifier) Test(ctx context.Context) (accepted []string, err error) {
 		return nil, err
 	}
 	if len(accepted) == 0 {
-		return nil, errors.New("this node has neither notify-url nor heartbeat-url: " +
-			"see docs/monitoring.md#notifications")
+		return nil, errors.New("this node has neither notify-url nor heartbeat-url: run `kingbus notify set`, " +
+			"as docs/monitoring.md#notifications describes")
 	}
 	return accepted, nil
 }

@@ -98,7 +98,8 @@ func (n *Notifier) Findings(members []cluster.MemberStatus) (out []health.Findin
 				out = append(out, health.Finding{
 					ID: kinds[key].ID, About: health.AboutNode, Name: m.Name, Brief: "cannot notify",
 					Text: "it cannot call its " + key + ": " + cause,
-					Next: "check " + key + "-file on that node, and run `kingbus notify test` there",
+					Next: "check the address of `kingbus notify set`, or " + key + "-file on that node, and run " +
+						"`kingbus notify test` there",
 				})
 			}
 		}

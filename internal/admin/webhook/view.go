@@ -97,9 +97,7 @@ func (v View) conditions() (out []condition) {
 	if v.Leaderless {
 		return []condition{v.ofNode(noLeader)}
 	}
-	if v.Source != "" {
-		out = v.verdicts()
-	}
+	out = v.verdicts()
 	for _, f := range append(check.List(v.Cluster), v.Facts.Findings...) {
 		if isSent(f) {
 			out = append(out, condition{subject{f.ID, f.Server, f.Name}, severity.LevelOf(f)})
@@ -110,8 +108,11 @@ func (v View) conditions() (out []condition) {
 	return append(out, v.runningOut()...)
 }
 
-// verdicts returns the conditions of a cluster with a source that are no findings.
+// verdicts returns the conditions that are no findings. A cluster without a source has none.
 func (v View) verdicts() (out []condition) {
+	if v.Source == "" {
+		return nil
+	}
 	add := func(present bool, code string) {
 		if present {
 			out = append(out, condition{subject{Code: code}, severity.Of(code).Level})
@@ -129,9 +130,19 @@ func (v View) verdicts() (out []condition) {
 	return out
 }
 
-// stopsHeartbeat reports whether a lasting condition stops the heartbeat. The mild case of a code never does.
-func (c condition) stopsHeartbeat() bool {
-	return c.Level != info && severity.Of(c.Code).StopsHeartbeat
+// outage returns the code of a lasting condition that stops the heartbeat, or "". A heartbeat that has stopped cannot
+// report the next outage, so it goes on while the site does all that its operator has turned on.
+func (v View) outage(open []condition) string {
+	lost := v.verdicts()
+	for _, f := range check.Losses(v.Cluster) {
+		lost = append(lost, condition{subject{f.ID, f.Server, f.Name}, severity.LevelOf(f)})
+	}
+	for _, c := range open {
+		if i := index(lost, c.subject); c.Level != info && i >= 0 && lost[i].Level != info {
+			return c.Code
+		}
+	}
+	return ""
 }
 
 // isSent reports whether the webhook gets a finding.

@@ -43,6 +43,23 @@ type Record struct {
 	Doc string
 }
 
+// MixedKeys is the data format from which an archive can be encrypted for both kinds of keys of age.
+const MixedKeys = 13
+
+// NotifyURLsKey is the setting with the addresses for notifications, from the data format NotifyURLs on.
+const (
+	NotifyURLsKey = "notify-urls"
+	NotifyURLs    = 13
+)
+
+// MaintenanceKey is the setting with the machine that is in maintenance, and RemovedNodesKey that with the secrets of
+// removed nodes. Both exist from the data format Maintenance on.
+const (
+	MaintenanceKey  = "maintenance"
+	RemovedNodesKey = "removed-nodes"
+	Maintenance     = 13
+)
+
 // HeardKey is the setting with the last sign of life of an idle source that skips the sync of its binlog.
 const HeardKey = "heard"
 
@@ -123,6 +140,7 @@ func settings() []Record {
 		},
 		{Setting, SeenBackupsKey, 10, nil, "the archive in which a leader has seen backups, and when they vanished"},
 		{Setting, NotifiedKey, 9, nil, "the events and conditions that the webhook has accepted"},
+		{Setting, NotifyURLsKey, NotifyURLs, nil, "the secret addresses of the webhook and of the heartbeat"},
 		{Setting, HoldKey, 9, nil, "the last data format that was [held](../upgrade.md) in an upgrade"},
 		{Setting, "own-files", 6, nil, "the lowest number for a binlog file that kingbus numbers itself"},
 		{Setting, "recovered", 12, nil, "the GTIDs that the binlog had after the last recovery of the cluster"},
@@ -134,7 +152,6 @@ func settings() []Record {
 		},
 		{Setting, "archive-recipients", 6, nil, "the public keys for which the archive is encrypted"},
 		{Setting, "imports", 6, nil, "the GTIDs that sources have got without a binlog, as from a dump"},
-		{Setting, "gaps", 13, nil, "the places at which the source has purged files that kingbus had not read"},
 		{Setting, NeedsKey, 8, nil, "when the source has got tablespaces or plugins that stop the replay of a backup"},
 		{Setting, StopsKey, 9, nil, "the statements and incidents in the binlog that stop the replay of a backup"},
 		{Setting, DriftsKey, Drifts, nil, "the servers whose rows have differed in a backup test, and until when"},
@@ -160,6 +177,9 @@ func settings() []Record {
 func incidentSettings() []Record {
 	return []Record{
 		{Setting, "emergency", 7, nil, "an emergency without a majority, until kingbus protects the source again"},
+		{Setting, MaintenanceKey, Maintenance, nil, "the machine that `kingbus maintenance` has made safe to restart"},
+		{Setting, RemovedNodesKey, Maintenance, nil, "hashes of the secrets that removed nodes had, by name"},
+		{Setting, "gaps", 13, nil, "the places at which the source has purged files that kingbus had not read"},
 		{Setting, "accepted", 7, nil, "the findings that operators have accepted"},
 		{Setting, "shut-out", 8, nil, "the accounts of applications that each managed server lacks or has locked"},
 		{Setting, "switch-terms", 7, nil, "what a switch overrules, and whether its server was stopped"},
@@ -354,7 +374,7 @@ func failoverReports() []Record {
 			map[string]uint16{"paused": 7, "watched": 7, "stalled_at": 10, "syncs": 10, "short": 11},
 			"how a node has seen the source end, and which server the leader would promote",
 		},
-		{Report, "findings", 7, nil, "what the leader has found at the managed servers"},
+		{Report, "findings", 7, map[string]uint16{"variable": 13}, "what the leader has found at the managed servers"},
 		{Report, "comparing", LeaderCompares, nil, "how far the leader has compared the suspect tables of a replica"},
 		{Report, "hang", 9, nil, "how long a voter has seen a commit hang in the source"},
 		{

@@ -193,7 +193,8 @@ func switching(now *roster.Roster) bool {
 // turn compares the replica that has waited longest, if one is due and ready.
 func (l *leader) turn(ctx context.Context) {
 	now := l.Fleet.Now()
-	login, stored := password.BackupOf(now.Settings)
+	account, stored := password.BackupOf(now.Settings)
+	login := account.Backup
 	source, known := l.Fleet.Source()
 	var due []mysqlctl.Server
 	for _, s := range now.Managed() {

@@ -77,6 +77,8 @@ type reportedFinding struct {
 	Goals   []health.Goal `json:"goals,omitempty"`
 	Text    string        `json:"text"`
 	Unknown bool          `json:"unknown,omitempty"`
+	// Variable is the one that differs in health.OtherSettings.
+	Variable string `json:"variable,omitempty"`
 }
 
 // maxReported limits the findings in a report.
@@ -84,7 +86,7 @@ const maxReported = 48
 
 func reported(findings health.Findings) (out []reportedFinding) {
 	for _, f := range findings.Open().Without(health.Remark) {
-		out = append(out, reportedFinding{f.ID, f.Server, f.Goals, roster.Clip(f.Text), f.Unknown})
+		out = append(out, reportedFinding{f.ID, f.Server, f.Goals, roster.Clip(f.Text), f.Unknown, f.Variable})
 	}
 	return out[:min(len(out), maxReported)]
 }
@@ -122,7 +124,9 @@ func (s *surveys) knownFindings() (out []health.Finding) {
 		}
 	}
 	for _, f := range list {
-		out = append(out, health.Finding{ID: f.ID, Server: f.Server, Goals: f.Goals, Text: f.Text, Unknown: f.Unknown})
+		out = append(out, health.Finding{
+			ID: f.ID, Server: f.Server, Goals: f.Goals, Text: f.Text, Unknown: f.Unknown, Variable: f.Variable,
+		})
 	}
 	return out
 }

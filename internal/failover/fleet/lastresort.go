@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -146,6 +147,7 @@ func (f *Fleet) successor(ctx context.Context, from mysqlctl.Server) (string, []
 		if l.Obstacle != "" {
 			replicas[i].err = fmt.Errorf("%s: %s", l.Name, l.Obstacle)
 		}
+		replicas[i].err = cmp.Or(replicas[i].err, f.Now().Maintenance().Admits(roster.Switch{To: l.Name}))
 	}
 	to, err := r.best(replicas, health.BlocksSwitchover)
 	return to, list, err

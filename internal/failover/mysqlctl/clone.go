@@ -222,3 +222,9 @@ func (c Conn) Objects(ctx context.Context) (all []Object, _ error) {
 	}
 	return all, nil
 }
+
+// Donates reports whether a backup or a rebuild is copying the server with CLONE.
+func (c Conn) Donates(ctx context.Context) (bool, error) {
+	v, err := c.row(ctx, "SELECT COUNT(*) > 0 AS donates FROM information_schema.processlist WHERE command = 'clone'")
+	return v["donates"] == "1", err
+}

@@ -138,6 +138,8 @@ func (p *Placer) obstacle(t *term, to string) string {
 		return "leader-placement is off"
 	case suspended > 0 && canWait:
 		return "`kingbus node transfer` has suspended the placement for " + minutes(suspended)
+	case now.Maintenance().Node == to:
+		return to + " is in maintenance"
 	case moved != nil && moved.From == to && time.Since(moved.At) < Suspension:
 		return to + " has lost the source as the leader, and waits for " + minutes(Suspension-time.Since(moved.At))
 	case p.losesPackets(to):

@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -203,7 +204,7 @@ func (s *Store) Begin(ctx context.Context, want Switch, now time.Time) (started 
 		if err == nil && (want.To != "" || !want.Failover) {
 			_, err = now.Server(want.To)
 		}
-		if err != nil {
+		if err = cmp.Or(err, now.Maintenance().Admits(want)); err != nil {
 			return nil, err
 		}
 		last, err := now.Switch()
@@ -308,3 +309,6 @@ const (
 	FailoverTime   = time.Minute
 	SwitchoverTime = 10 * time.Second
 )
+
+// Conditional begins each warning of a dry run that says what would refuse or cancel the switchover.
+const Conditional = "the switchover is "

@@ -155,7 +155,7 @@ func (m *Commands) writeWarnings(ctx context.Context, source mysqlctl.Server) (w
 	for _, w := range writes {
 		if (w.Long() || w.DDL()) && len(warnings) < most {
 			warnings = append(warnings,
-				fmt.Sprintf("the switchover is cancelled unless this write at %s ends in time: %s", source.Name, w))
+				fmt.Sprintf(roster.Conditional+"cancelled unless this write at %s ends in time: %s", source.Name, w))
 		}
 	}
 	return warnings

@@ -1,6 +1,7 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -29,7 +30,7 @@ func (m *Commands) DryRun(ctx context.Context, want roster.Switch) (roster.Switc
 	if err == nil && (sw.To != "" || !sw.Failover) {
 		_, err = now.Server(sw.To)
 	}
-	if err != nil {
+	if err = cmp.Or(err, now.Maintenance().Admits(want)); err != nil {
 		return roster.Switch{}, err
 	}
 	from, known := m.fleet.LastSource()

@@ -5,12 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
-	"slices"
 	"time"
 
-	"kingbus/internal/base/lookup"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -190,6 +186,22 @@ func (m *Commands) switchAway(ctx context.Context, s mysqlctl.Server, prepare fu
 	}
 }
 
+// MoveAway switches the source over to the best replica, and waits for the end. Unlike a handover, it is the word of an
+// operator, so it does not depend on automatic failover. It cuts nothing off.
+func (m *Commands) MoveAway(ctx context.Context, s mysqlctl.Server) (to string, err error) {
+	if to, err = m.fleet.Successor(ctx, s); err != nil {
+		return "", err
+	}
+	started, err := m.Start(ctx, roster.Switch{To: to, Seconds: handoverSeconds}, time.Now())
+	if err := cmp.Or(err, m.settle(ctx, s)); err != nil {
+		return "", err
+	}
+	if sw := m.fleet.Now().Last(); sw != nil && sw.ID == started.ID && sw.Error != "" {
+		return "", errors.New(sw.Error)
+	}
+	return to, nil
+}
+
 // settle waits until no switch is in progress. It cancels one that has changed nothing yet, if that leads to the
 // server, or keeps it waiting as the source. The later steps have time limits of their own.
 func (m *Commands) settle(ctx context.Context, s mysqlctl.Server) error {
@@ -229,20 +241,7 @@ func (m *Commands) namedOrLocal(ctx context.Context, name string) (mysqlctl.Serv
 	if name != "" {
 		return m.fleet.Store.Server(name)
 	}
-	own, err := net.InterfaceAddrs()
-	if err != nil {
-		return mysqlctl.Server{}, err
-	}
-	isOwn := func(ip netip.Addr) bool {
-		return ip.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
-			network, ok := a.(*net.IPNet)
-			return ok && network.IP.Equal(ip.AsSlice())
-		})
-	}
-	local := slices.DeleteFunc(m.fleet.Now().Managed(), func(s mysqlctl.Server) bool {
-		found, _ := lookup.Addresses(ctx, s.Host) // the name of a lost machine may be gone
-		return !slices.ContainsFunc(found, isOwn)
-	})
+	local := m.fleet.Local(ctx)
 	if len(local) != 1 {
 		return mysqlctl.Server{}, fmt.Errorf("%d managed servers have an address of this machine: name the server",
 			len(local))

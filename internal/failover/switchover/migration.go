@@ -114,5 +114,5 @@ func (m *Commands) migrationWarnings(ctx context.Context, want roster.Switch) []
 	if recent.Text == "" {
 		return nil
 	}
-	return []string{"the switchover is refused unless this migration ends in time: " + recent.Text}
+	return []string{roster.Conditional + "refused unless this migration ends in time: " + recent.Text}
 }

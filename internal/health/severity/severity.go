@@ -19,9 +19,6 @@ const (
 // Row describes one code.
 type Row struct {
 	Code, Level string
-	// StopsHeartbeat is false for what a working site can have for a long time, because a heartbeat that has
-	// stopped cannot report the next outage.
-	StopsHeartbeat bool
 	// Text is one sentence for a person who sees only the code and the names beside it.
 	Text string
 }
@@ -40,7 +37,7 @@ func Of(code string) Row {
 	if r, known := find(code, clusterRows, roleRows, serverRows); known {
 		return r
 	}
-	return Row{code, Warning, stops, "a node with a newer version of kingbus reports a problem"}
+	return Row{code, Warning, "a node with a newer version of kingbus reports a problem"}
 }
 
 // OfEvent returns the row for a kind of event. It returns false if such events are not sent.

@@ -29,18 +29,14 @@ func matches(pattern, text string) (all []string) {
 
 func allRows() []Row { return slices.Concat(clusterRows, roleRows, serverRows, eventRows) }
 
-// TestRows: each code has one row with a sentence, and the manual names the faults that keep the heartbeat.
+// TestRows: each code has one row with a sentence.
 func TestRows(t *testing.T) {
-	seen, page := map[string]bool{}, read(t, "docs/monitoring.md")
+	seen := map[string]bool{}
 	for _, r := range allRows() {
-		if seen[r.Code] || len(strings.Fields(r.Text)) < 3 || r.Level == Info && r.StopsHeartbeat {
+		if seen[r.Code] || len(strings.Fields(r.Text)) < 3 {
 			t.Errorf("the row %+v is repeated or invalid", r)
 		}
 		seen[r.Code] = true
-		_, event := OfEvent(r.Code)
-		if !event && r.Level != Info && !r.StopsHeartbeat && !strings.Contains(page, "| `"+r.Code+"` |") {
-			t.Errorf("monitoring.md does not say that %s keeps the heartbeat", r.Code)
-		}
 	}
 	for _, code := range matches(`(?m)^### (.+)`, read(t, "docs/findings.md")) {
 		if !seen[code] {

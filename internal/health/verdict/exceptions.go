@@ -61,12 +61,15 @@ func (list Exceptions) DirectOnly() Exceptions {
 	return slices.DeleteFunc(slices.Clone(list), func(e Exception) bool { return e.PrimaryListen })
 }
 
+// Particular returns the list without the exceptions that each healthy installation has.
+func (list Exceptions) Particular() Exceptions {
+	standing := []ExceptionID{ExceptUnseenStop, ExceptMariaStop, ExceptMariaCancel, ExceptPortWindow, ExceptSemiSyncOff}
+	return slices.DeleteFunc(slices.Clone(list), func(e Exception) bool { return slices.Contains(standing, e.ID) })
+}
+
 // ShortExcept returns Except with a pointer in place of the exceptions that each healthy installation has.
 func (l Loss) ShortExcept() string {
-	standing := []ExceptionID{ExceptUnseenStop, ExceptMariaStop, ExceptMariaCancel, ExceptPortWindow, ExceptSemiSyncOff}
-	own := slices.DeleteFunc(slices.Clone(l.Exceptions), func(e Exception) bool {
-		return slices.Contains(standing, e.ID)
-	})
+	own := l.Exceptions.Particular()
 	if l.Except == "" || len(own) == len(l.Exceptions) {
 		return l.Except
 	}

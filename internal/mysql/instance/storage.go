@@ -38,6 +38,17 @@ const (
 	encryptedMariaSpaces = "name FROM information_schema.innodb_tablespaces_encryption WHERE min_key_version > 0"
 )
 
+// Encrypts returns what a server encrypts, or "". hasTable is the result of ShowsEncryptedTable.
+func (s State) Encrypts(hasTable bool) string {
+	switch {
+	case s.On("binlog_encryption") || s.On("encrypt_binlog"):
+		return "its binlog"
+	case hasTable || s.On("default_table_encryption") || s.On("innodb_encrypt_tables") || s.On("aria_encrypt_tables"):
+		return "tables"
+	}
+	return ""
+}
+
 // ShowsEncryptedTable reports whether the server names an encrypted tablespace within a second. It needs the
 // privilege PROCESS. So false proves nothing.
 func ShowsEncryptedTable(ctx context.Context, c Conn) bool {

@@ -20,13 +20,13 @@ func (c *Keeper) keepsOut(user string) bool {
 func (c *Keeper) KeepBackupPassword(ctx context.Context, q password.Keep) (kept password.Kept, _ error) {
 	err := meta.Decide(ctx, c.Stream, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		stored, _ := password.BackupOf(now)
-		wanted := !c.keepsOut(health.BackupUser) && stored != q.Backup
+		wanted := !c.keepsOut(health.BackupUser) && stored.Backup != q.Backup
 		kept.TooEarly = wanted && c.Stream.Cluster().Format() < formats.LeaderCompares
 		kept.Changes = wanted && !kept.TooEarly
 		if !kept.Changes || q.DryRun {
 			return nil, nil
 		}
-		return map[string]json.RawMessage{formats.CompareLoginKey: meta.Encode(q.Backup)}, nil
+		return q.Storing(), nil
 	})
 	return kept, err
 }

@@ -50,6 +50,9 @@ func (c *Keeper) Passwords(ctx context.Context) (all password.Passwords, err err
 	}
 	all.Users, all.Rotated = slices.Sorted(maps.Keys(stored)), map[string]password.Rotated{}
 	now := c.Stream.Settings()
+	if backup, stored := password.BackupOf(now); stored {
+		all.Backup = &backup
+	}
 	for key := range now.Values {
 		if user, is := strings.CutPrefix(key, password.KeyPrefix); is {
 			r, err := password.Of(now, user)

@@ -119,9 +119,8 @@ func (own *Machine) describe(ctx context.Context, servers []serverFiles) (check.
 // describeMachine takes a server for a local one if it has the name and an address of this machine. A tunnel or a
 // container has only the address, and a cloned machine only the name.
 func (own *Machine) describeMachine(ctx context.Context, servers []serverFiles) check.Machine {
-	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // only Linux has it
 	here, _ := os.Hostname()
-	m := check.Machine{Boot: strings.TrimSpace(string(boot))}
+	m := check.Machine{Boot: Boot()}
 	shared := func(dir string) bool {
 		same, _ := vfs.SameFileSystem(own.DataDir, dir) // a hidden directory is no evidence
 		return same && filepath.IsAbs(dir)
@@ -136,4 +135,10 @@ func (own *Machine) describeMachine(ctx context.Context, servers []serverFiles) 
 	}
 	m.Setup = own.setup(ctx, here, servers, local)
 	return m
+}
+
+// Boot identifies the present start of this machine. It is "" except on Linux.
+func Boot() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(id))
 }

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"filippo.io/age"
+
 	"kingbus/internal/raftlog/datakey"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/test/kit/keytest"
@@ -48,8 +50,11 @@ func refused(t *testing.T, fs vfs.FS, ids datakey.Identities, want string) {
 	}
 }
 
+// TestRotate goes from the kind of key that 0.10.0 has made to the present one.
 func TestRotate(t *testing.T) {
-	both := datakey.Identities{keytest.New(t), keytest.New(t)}
+	classic, err := age.GenerateX25519Identity()
+	must(t, err)
+	both := datakey.Identities{classic, keytest.New(t)}
 	old, next := both[:1], both[1:]
 	fs, r := create(t, old)
 	first := r.Current()

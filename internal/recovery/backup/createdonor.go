@@ -98,7 +98,8 @@ func (c *creation) chooseDonor(ctx context.Context) (*donor, error) {
 			elsewhere = append(elsewhere, d)
 		}
 		if wire.LoginDenied(err) {
-			err = fmt.Errorf("%w. `kingbus server prepare --backup-password-file FILE` creates the account", err)
+			err = fmt.Errorf("%w. Check the password. If the account is missing, `kingbus server prepare --backups` "+
+				"creates it", err)
 		}
 		if err != nil {
 			refusals = append(refusals, refusedDonor{s.Name, err})

@@ -10,10 +10,13 @@ import (
 	"strconv"
 	"strings"
 
+	"kingbus/internal/health"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
+	"kingbus/internal/settings/notifying"
+	"kingbus/internal/settings/password"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/upload"
 	"kingbus/internal/storage/history"
@@ -126,6 +129,8 @@ func (from Archived) ownFiles() uint32 {
 func (from Archived) settings() map[string]json.RawMessage {
 	values := map[string]json.RawMessage{}
 	maps.Copy(values, journal.Without(from.Settings.Values)) // a leader before 0.4.0 archives the events, too
+	notifying.Pause(values)
+	password.RecoverBackup(values, health.BackupUser)
 	maps.Copy(values, from.State.Settings)
 	late.Cut(values, from.End)
 	delete(values, upload.Key) // the new cluster finds out what the archive has

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -72,3 +73,8 @@ func (a Archive) ReadIdentities() (text, warning string, err error) {
 	}
 	return text, warning, nil
 }
+
+var bucketVariable = regexp.MustCompile(`^(AWS_\w+|SSL_CERT_(FILE|DIR)|(?i:https?|no)_(?i:proxy))$`)
+
+// IsBucketVariable reports whether another program needs a variable of a node to reach the same bucket.
+func IsBucketVariable(name string) bool { return bucketVariable.MatchString(name) }

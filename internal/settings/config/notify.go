@@ -50,6 +50,11 @@ func (c *Config) ReadURL(key string) (Secret, error) {
 	if err != nil {
 		return Secret{}, fmt.Errorf("%s-file: %w", key, err)
 	}
+	return ParseURL(key, text)
+}
+
+// ParseURL checks the text for one of URLKeys. The result is zero if the text is empty.
+func ParseURL(key, text string) (Secret, error) {
 	if text = strings.TrimSpace(text); text == "" {
 		return Secret{}, nil
 	}

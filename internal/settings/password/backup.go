@@ -2,22 +2,35 @@ package password
 
 import (
 	"encoding/json"
+	"time"
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/raftlog/meta"
 )
 
-// Backup is the value of formats.CompareLoginKey: the account for backups, with which the leader compares suspect
-// tables. It can read all rows, so no response and no archive gets this setting.
+// Backup is the account for backups and comparisons.
 type Backup struct {
 	User     string `json:"user"`
 	Password string `json:"password"`
 }
 
+// StoredBackup is the value of formats.CompareLoginKey. The account can read all rows, so only the right to change
+// the cluster shows it, and the archive does not get this setting.
+type StoredBackup struct {
+	Backup
+	// Since is when the cluster has got this password.
+	Since time.Time `json:"since,omitzero"`
+}
+
+// Storing returns the change that stores the account now.
+func (b Backup) Storing() map[string]json.RawMessage {
+	return map[string]json.RawMessage{formats.CompareLoginKey: meta.Encode(StoredBackup{b, time.Now().UTC()})}
+}
+
 // BackupOf returns the stored account. A value that cannot be read counts as missing.
-func BackupOf(now meta.Settings) (b Backup, stored bool) {
+func BackupOf(now meta.Settings) (b StoredBackup, stored bool) {
 	if meta.Decode(now.Values[formats.CompareLoginKey], &b) != nil {
-		return Backup{}, false
+		return StoredBackup{}, false
 	}
 	return b, true
 }
@@ -47,7 +60,7 @@ func FollowRotation(now meta.Settings, q RotationStage) map[string]json.RawMessa
 	if b, stored := BackupOf(now); !stored || b.User != q.User {
 		return nil
 	}
-	return map[string]json.RawMessage{formats.CompareLoginKey: meta.Encode(Backup{q.User, q.Password})}
+	return Backup{q.User, q.Password}.Storing()
 }
 
 // Forget returns the change that removes the stored account, and the password that a rotation has given to a user.
@@ -61,4 +74,12 @@ func Forget(now meta.Settings, user string) map[string]json.RawMessage {
 		values[KeyPrefix+user] = nil
 	}
 	return values
+}
+
+// RecoverBackup changes the settings from an archive, which lack the stored account. They have its password if the
+// cluster has created or rotated that. The timers keep their own, because Since stays zero.
+func RecoverBackup(values map[string]json.RawMessage, user string) {
+	if r, err := Of(meta.Settings{Values: values}, user); err == nil && r.Current != "" {
+		values[formats.CompareLoginKey] = meta.Encode(StoredBackup{Backup: Backup{user, r.Current}})
+	}
 }

@@ -53,6 +53,8 @@ type Passwords struct {
 	Users []string `json:"users,omitempty"`
 	// Rotated has the passwords from rotations, by user. It has no password that was set in another way.
 	Rotated map[string]Rotated `json:"rotated,omitempty"`
+	// Backup is the account for backups, if the cluster stores it.
+	Backup *StoredBackup `json:"backup,omitempty"`
 	// Link is the account that follows the source, and Reads that for forwarded reads.
 	Link  string `json:"link,omitempty"`
 	Reads string `json:"reads,omitempty"`

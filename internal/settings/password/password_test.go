@@ -10,7 +10,7 @@ import (
 )
 
 func TestBackup(t *testing.T) {
-	formattest.Check[Backup](t, formats.Setting, formats.CompareLoginKey)
+	formattest.Check[StoredBackup](t, formats.Setting, formats.CompareLoginKey)
 	use := RotationStage{Stage: Use, User: "backup", Password: "new"}
 	if got := FollowRotation(meta.Settings{}, use); got != nil {
 		t.Errorf("a rotation has stored the password by itself: %s", got)
@@ -19,7 +19,8 @@ func TestBackup(t *testing.T) {
 		formats.CompareLoginKey: meta.Encode(Backup{"backup", "old"}),
 		KeyPrefix + "backup":    meta.Encode(Rotated{Current: "old", Next: "new"}),
 	}}
-	if got, _ := BackupOf(meta.Settings{Values: FollowRotation(now, use)}); got != (Backup{"backup", "new"}) {
+	got, _ := BackupOf(meta.Settings{Values: FollowRotation(now, use)})
+	if got.Backup != (Backup{"backup", "new"}) || got.Since.IsZero() {
 		t.Errorf("after a rotation: %+v", got)
 	}
 	if got := FollowRotation(now, RotationStage{Stage: Use, User: "admin", Password: "new"}); got != nil {

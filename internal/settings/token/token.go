@@ -199,3 +199,9 @@ func (s *Store) Share(ctx context.Context, sharing Sharing, check func(Table) er
 		return map[string]json.RawMessage{formats.SharedTokensKey: meta.Encode(sharing)}, check(t)
 	})
 }
+
+// Off reports whether no shared token is valid.
+func Off(now meta.Settings) bool {
+	var sharing Sharing
+	return json.Unmarshal(now.Values[formats.SharedTokensKey], &sharing) == nil && sharing == SharingOff
+}

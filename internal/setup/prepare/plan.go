@@ -121,7 +121,7 @@ func NewPlan(ctx context.Context, opts Options) (*Plan, error) {
 			return nil, err
 		}
 	}
-	if err := p.checkRowMetadata(); err != nil {
+	if err := errors.Join(p.checkRowMetadata(), p.checkDisks(ctx)); err != nil {
 		return nil, err
 	}
 	p.lookAtBackupPassword(ctx)

@@ -37,6 +37,8 @@ type RotateOptions struct {
 	Backup string
 	// Password is the new password. "" gives each account a random one.
 	Password string
+	// Backups adds the account for backups to the default of Users.
+	Backups bool
 	// KeepOld leaves the old passwords valid until the next run.
 	KeepOld bool
 	// Files has the files on this machine that get a new password, by user. Save writes one.
@@ -131,7 +133,7 @@ func (o RotateOptions) users(all password.Passwords) []string {
 	if len(o.Users) > 0 {
 		return slices.Compact(slices.Sorted(slices.Values(o.Users)))
 	}
-	if o.Files[o.Backup] != "" {
+	if o.Backups || o.Files[o.Backup] != "" {
 		return append(slices.Clone(all.Users), o.Backup)
 	}
 	return all.Users
@@ -172,9 +174,12 @@ func (r *rotation) check(ctx context.Context, all password.Passwords) error {
 		return fmt.Errorf("the administrator %s would lose its own password: give another --user, or %s", user, others)
 	case user == all.Link && all.ByCommand:
 		return fmt.Errorf("source-password-command prints the password of %s: %s", user, others)
-	case user == r.Backup && r.Files[user] == "" && r.Password == "":
-		return fmt.Errorf("give --backup-password-file, which gets the new password of %s, or choose that "+
-			"password with --new-password-file", user)
+	case user == r.Backup && r.Files[user] == "" && r.Password == "" && !r.Backups:
+		return fmt.Errorf("the backups need the new password of %s. Give --backups if all of them get it from a "+
+			"node, or --backup-password-file, or choose it with --new-password-file", user)
+	case user == r.Backup && r.Files[user] == "" && r.Password == "" && (all.Backup == nil || all.Backup.User != user):
+		return fmt.Errorf("the cluster does not store the password of %s: give --backup-password-file instead of "+
+			"--backups", user)
 	case user == r.Backup:
 		r.warn("give the new password of %s to each other machine or job that creates backups", user)
 	case !slices.Contains(all.Users, user):
@@ -422,8 +427,8 @@ func (p *Plan) awaitNewLogins(ctx context.Context, op Operator) error {
 func (p *Plan) warnOfOldPasswords(ctx context.Context, o RotateOptions) error {
 	if names, err := p.namesOf(ctx, o.Backup); err != nil {
 		return err
-	} else if names != nil && len(o.Users) == 0 && o.Files[o.Backup] == "" {
-		p.owe("%s keeps its password, unless you give --backup-password-file", o.Backup)
+	} else if names != nil && len(o.Users) == 0 && o.Files[o.Backup] == "" && !o.Backups {
+		p.owe("%s keeps its password, unless you give --backups or --backup-password-file", o.Backup)
 	}
 	if p.replicatesAccounts() {
 		if len(o.Skip) > 0 && !o.KeepOld {

@@ -50,6 +50,8 @@ type Options struct {
 	// FollowOnly changes nothing at the servers except the accounts. A managed service implies it.
 	FollowOnly          bool
 	NoSemiSync, NoClone bool
+	// PlainDisks allows nodes without a data key for a source that encrypts its data.
+	PlainDisks bool
 	// FullRowMetadata sets binlog_row_metadata=FULL on all servers. Otherwise, the replicas get the source's value.
 	FullRowMetadata bool
 	// Rewind also grants the privileges for a rewind. View.Rewinds implies it.
@@ -85,6 +87,8 @@ type Cluster interface {
 
 // View is the state of a cluster.
 type View struct {
+	// PlainNodes are the nodes that are up, and do not encrypt their data.
+	PlainNodes []string
 	// Source is the address of the source, or "".
 	Source             string
 	Stopped, Connected bool

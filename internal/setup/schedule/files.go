@@ -23,11 +23,7 @@ import (
 	"kingbus/internal/storage/archive/store"
 )
 
-var (
-	fromOption = regexp.MustCompile(`(?:^|\s)--from(?:=|\s+)(\S+)`)
-	// bucketVariable matches the variables of a node that a backup needs to reach the same bucket.
-	bucketVariable = regexp.MustCompile(`^(AWS_\w+|SSL_CERT_(FILE|DIR)|(?i:https?|no)_(?i:proxy))$`)
-)
+var fromOption = regexp.MustCompile(`(?:^|\s)--from(?:=|\s+)(\S+)`)
 
 func (p *Plan) warn(format string, args ...any) {
 	p.Result.Warnings = append(p.Result.Warnings, fmt.Sprintf(format, args...))
@@ -282,7 +278,7 @@ func (p *Plan) wantedVariables(cfg config.Archive, exists bool) ([]wantedVariabl
 		}
 	}
 	variables = slices.DeleteFunc(variables, func(v machine.Variable) bool {
-		return !given && !bucketVariable.MatchString(v.Name)
+		return !given && !config.IsBucketVariable(v.Name)
 	})
 	if len(variables) > maxVariables {
 		return nil, refuse("%s has more than %d variables: give --environment-file with only those that the "+

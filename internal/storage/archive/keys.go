@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strings"
@@ -61,14 +60,11 @@ func ShareKey(a, b []string) bool {
 	return slices.ContainsFunc(a, func(key string) bool { return slices.Contains(b, key) })
 }
 
-// ParseKeys returns the recipients for public keys, if age can encrypt for all of them at once.
+// ParseKeys returns the recipients for public keys.
 func ParseKeys(publicKeys []string) ([]age.Recipient, error) {
 	to, err := age.ParseRecipients(strings.NewReader(strings.Join(publicKeys, "\n")))
-	if err == nil {
-		_, err = age.Encrypt(io.Discard, to...)
-	}
 	if err != nil {
-		return nil, fmt.Errorf("the nodes' public keys cannot be used together: give all nodes the same ones: %w", err)
+		return nil, fmt.Errorf("the nodes' public keys cannot be read: %w", err)
 	}
 	return to, nil
 }

@@ -89,7 +89,7 @@ func (s *site) importTablespace() {
 	s.awaitArchive()
 	rig.Wants(s.T, s.refused(), "needs a file that is in no binlog", "--before-gtid")
 	wait.For(s, "the end of the range", rig.Paced(rig.CommandPause, func() error {
-		check, _ := s.node.Run("check", "--goal", "recovery")
+		check, _ := s.node.Run("check", "--all", "--goal", "recovery")
 		list, _ := rig.Command(s.Context(), s.T, append([]string{"backup", "list"}, s.archive...)...).Output()
 		return wait.That(strings.Contains(check, "TABLESPACE") && strings.Contains(string(list), "TABLESPACE"),
 			"got %s%s", check, list)

@@ -39,7 +39,7 @@ func TestRoom(t *testing.T) {
 	for _, args := range both {
 		rig.Wants(t, s.run(1, nil, args...), "stay free for servers and nodes")
 	}
-	out, _ := s.node.Run("check") // one server reaches no goal of a failover
+	out, _ := s.node.Run("check", "--all") // one server reaches no goal of a failover
 	if same, _ := vfs.SameFileSystem(
 		s.node.Dir,
 		s.source.DataDir,

@@ -40,6 +40,8 @@ type site struct {
 	mysqld  string
 	env     []string // of the commands
 	work    string   // a directory that scratch servers can enter
+	// encrypts means that the source encrypts its tables before the node follows it.
+	encrypts bool
 	// adjust changes the options of each server.
 	adjust []func(*mysqltest.Options)
 
@@ -140,7 +142,13 @@ func (s *site) ask(args ...string) {
 
 func (s *site) prepare(db *mysqltest.Instance) {
 	s.Helper()
-	s.ask(append([]string{"server", "prepare", db.Name + "=" + db.Addr(), "--yes"}, s.login...)...)
+	args := append([]string{"server", "prepare", db.Name + "=" + db.Addr(), "--yes"}, s.login...)
+	if s.encrypts && db == s.source {
+		out, _ := s.node.Run(args...)
+		rig.Wants(s.T, out, "nothing was changed", "encrypts tables", "add --plain-disks")
+		args = append(args, "--plain-disks")
+	}
+	s.ask(args...)
 }
 
 func (s *site) executed(db *mysqltest.Instance) gtid.Set {

@@ -33,13 +33,16 @@ func TestMariaTraits(t *testing.T) {
 	keys := filepath.Join(mysqltest.OpenDir(t), "keys")
 	through := mysqltest.OpenPlugins(mysqltest.Installed(t, mysqltest.MariaDB118))
 	writeKeyFile(t, keys, password)
-	s := newSite(t, mysqltest.MariaDB118, "file://"+t.TempDir(), func(o *mysqltest.Options) {
+	s := newSource(t, mysqltest.MariaDB118, "file://"+t.TempDir(), func(o *mysqltest.Options) {
 		o.Through = through
 		o.Args = append(o.Args, "--plugin-load-add=auth_ed25519;ha_archive;ha_federatedx;file_key_management",
 			"--file-key-management-filename="+keys, "--file-key-management-filekey="+password,
 			"--innodb-encrypt-tables=ON", "--innodb-encrypt-log", "--default-time-zone=+08:00",
 			"--skip-character-set-client-handshake")
 	})
+	s.encrypts = true
+	s.startNode()
+	s.awaitArchive()
 	far := fmt.Sprintf("(n INT) ENGINE = FEDERATED CONNECTION = 'mysql://dba:%s@%s/d/near'", rig.Password,
 		s.source.Addr())
 	const event = " ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 1 DAY "
@@ -186,7 +189,7 @@ func TestMySQLTraits(t *testing.T) {
 			second := s.create(s.source)
 			s.test(first)
 			wait.For(t, "the warning about the node", rig.Paced(rig.CommandPause, func() error {
-				out, _ := s.node.Run("check") // one server reaches no goal of a failover
+				out, _ := s.node.Run("check", "--all") // one server reaches no goal of a failover
 				return wait.That(strings.Contains(out, "the source encrypts tables"), "check says %s", out)
 			}))
 

@@ -35,5 +35,5 @@ func TestUndoAdvice(t *testing.T) {
 			t.Errorf("the copy of %s has %v", table, got)
 		}
 	}
-	s.ask("check", "--goal", "no-loss")
+	s.ask("check", "--all", "--goal", "no-loss")
 }

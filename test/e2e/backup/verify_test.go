@@ -205,7 +205,7 @@ func (v *verifying) loseCA(db *mysqltest.Instance, file string) {
 		return wait.That(slices.Contains(status[0], "2026"), "%v", status)
 	})
 	wait.For(v, "the warning", rig.Paced(rig.CommandPause, func() error {
-		out, _ := v.node.Run("check") // the site does not reach all goals
+		out, _ := v.node.Run("check", "--all") // the site does not reach all goals
 		return wait.That(strings.Contains(out, "[nodes_untrusted]"), "%s", out)
 	}))
 	v.ask("server", "rejoin", "db2")

@@ -19,7 +19,7 @@ import (
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/lexer"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/node"
+	"kingbus/internal/node/archiving"
 	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/backup/table"
@@ -276,7 +276,7 @@ func (w *ways) open() *archived.Archive {
 	settings := config.Archive{URL: w.archive[1], IdentityFile: w.archive[3]}
 	a, err := archived.OpenArchive(w.Context(), standalone.Config{
 		Archive: func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
-			a, _, err := node.OpenArchive(ctx, settings, wrap)
+			a, _, err := archiving.FromSettings(ctx, settings, wrap)
 			return a, err
 		},
 	})

@@ -108,7 +108,7 @@ func awaitCheck(t *testing.T, n *rig.Node, want string) {
 	t.Helper()
 	var out string
 	wait.For(t, "the check to say "+want, rig.Paced(rig.CommandPause, func() (err error) {
-		out, err = n.Run("check", "--goal", "no-loss")
+		out, err = n.Run("check", "--all", "--goal", "no-loss")
 		return wait.That(err == nil && strings.Contains(out, want), "%v\n%s", err, out)
 	}))
 	t.Log(out)

@@ -122,11 +122,11 @@ func output(t *testing.T, s *site) {
 		"(CONCAT('x', CHAR(27), '[2J'), '', NULL, NULL), (REPEAT('y', 200), '', NULL, NULL)")
 	s.compare(t, 0).want(t, 0, "r1 has the same rows as db1: 2 tables equal")
 	s.compare(t, 1, "--if-older-than=1h", "--user=nobody").want(t, 1, "Access denied")
-	if out, _ := s.node.Run("check"); !strings.Contains(out, "[compare_failed]") {
+	if out, _ := s.node.Run("check", "--all"); !strings.Contains(out, "[compare_failed]") {
 		t.Errorf("the cluster does not report the failure of a timer:\n%s", out)
 	}
 	s.compare(t, 0, "--if-older-than=1h").want(t, 0, "nothing was compared")
-	if out, _ := s.node.Run("check"); strings.Contains(out, "[compare_failed]") {
+	if out, _ := s.node.Run("check", "--all"); strings.Contains(out, "[compare_failed]") {
 		t.Errorf("the failure outlasts a good run:\n%s", out)
 	}
 	s.plant(t, "UPDATE d.orders SET state = NULL, note = '[2]', b = 'a' WHERE id = 'é'; "+
@@ -293,7 +293,7 @@ func changedRoles(t *testing.T, s *site) {
 	must(t, cmd.Process.Signal(syscall.SIGCONT))
 	end().want(t, 8, "The comparison has stopped", " 0 different")
 	wait.For(t, "a remark that does not deny the comparison of db1 as the source", func() error {
-		out, _ := s.node.Run("check") // this site does not reach all goals
+		out, _ := s.node.Run("check", "--all") // this site does not reach all goals
 		return wait.That(strings.Contains(out, "since it became a replica [never_compared]"), "%s", out)
 	})
 	s.compare(t, 0, "db1").want(t, 0, "db1 has the same rows as r1")

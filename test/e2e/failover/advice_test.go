@@ -114,7 +114,7 @@ func (x *advised) crashWithMyISAM(differs bool) {
 	if differs {
 		rig.Execute(x.T, x.source, "SET sql_log_bin = 0; INSERT INTO d.order VALUES (7); FLUSH LOCAL TABLES")
 	}
-	report, _ := x.kingbus("check") // it has obstacles
+	report, _ := x.kingbus("check", "--all") // it has obstacles
 	if strings.Count(report, "ALTER TABLE") != 1 || strings.Contains(report, "accept not_innodb") {
 		x.Error("one table has more than one next step")
 	}
@@ -139,7 +139,7 @@ func (x *advised) crashWithMyISAM(differs bool) {
 		rig.ReadAdvice(x.T, report).Choose("ALTER").Follow(nil, x.source)
 	}
 	x.awaitHealthy()
-	if report, _ = x.kingbus("check"); strings.Contains(report, "d.order") {
+	if report, _ = x.kingbus("check", "--all"); strings.Contains(report, "d.order") {
 		x.Error("the table still has a finding")
 	}
 	rig.Execute(x.T, x.source, "DROP TABLE d.order")
@@ -159,7 +159,7 @@ func (x *advised) differentRows(promoted bool) {
 		"the end of the promise",
 		func(s api.Status) bool { return s.Verdict.Loss.Code == verdict.LossPossible },
 	)
-	report, _ := x.kingbus("check") // it has obstacles
+	report, _ := x.kingbus("check", "--all") // it has obstacles
 	rig.Wants(x.T, report, "last compared", "1 different")
 	advice := rig.ReadAdvice(x.T, refusal)
 	if promoted {
@@ -178,7 +178,7 @@ func (x *advised) differentRows(promoted bool) {
 	advice.Choose("rejoin "+x.replica.Name+" --rebuild").Follow(x.kingbus, nil)
 	stop()
 	x.awaitHealthy()
-	if report, _ = x.kingbus("check"); strings.Contains(report, health.RowsDiffer) {
+	if report, _ = x.kingbus("check", "--all"); strings.Contains(report, health.RowsDiffer) {
 		x.Error("the finding outlasts the rebuild")
 	}
 	rig.Wants(x.T, report, "last compared", "has ended since")

@@ -85,7 +85,7 @@ func (x agedPair) age(source, replica *mysqltest.Instance) {
 }
 
 func (x agedPair) check() {
-	out, _ := x.n.Run("check") // one node does not reach all goals
+	out, _ := x.n.Run("check", "--all") // one node does not reach all goals
 	if strings.Contains(out, "[harmless_errant]") != x.aged {
 		x.t.Errorf("aged is %t, and the check says:\n%s", x.aged, out)
 	}

@@ -24,7 +24,7 @@ func skipSyncs(t *testing.T, n *rig.Node, source, db2 *mysqltest.Instance, meanw
 		"SET sql_log_bin = 0; XA START 'x'; DELETE FROM d.t; XA END 'x'; XA PREPARE 'x'")
 	rig.Execute(t, source, "DELETE FROM d.t"+strings.Repeat("; INSERT INTO d.t VALUES (1)", 250))
 	wait.For(t, "check to show the backlog", func() error {
-		out, _ := n.Run("check") // it has obstacles
+		out, _ := n.Run("check", "--all") // it has obstacles
 		return wait.That(strings.Contains(out, "unknown: db2 has a backlog of 251"), "%s", out)
 	})
 	var command sync.WaitGroup

@@ -140,7 +140,7 @@ func (x *nightly) refusesObstacles() {
 	x.refuses("one: it has tablespaces outside", x.from...)
 	x.refuses("two: it has a replication filter", x.from...)
 	rig.Execute(x.T, x.one, "SET sql_log_bin = 0; DROP TABLE d.far")
-	_, _ = x.node.Run("check") // it has obstacles, and marks the replica
+	_, _ = x.node.Run("check", "--all") // it has obstacles, and marks the replica
 	x.awaitFilterMark(true)
 	rig.Execute(x.T, x.two, "SET GLOBAL replicate_ignore_db = ''; START SLAVE")
 	x.refuses("two: it has had a replication filter", "--from", named(x.two), "--password-file", x.from[len(x.from)-1])

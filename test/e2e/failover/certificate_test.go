@@ -30,7 +30,7 @@ func renewWithCA(t *testing.T, n *rig.Node, db1 *mysqltest.Instance) {
 	n.Start()
 	n.Await("the link with the new key", func(st api.Status) bool { return st.Source.Connected })
 	wait.For(t, "the warning for a certificate of one hour", func() error {
-		out, _ := n.Run("check") // other goals are not reached
+		out, _ := n.Run("check", "--all") // other goals are not reached
 		return wait.That(strings.Contains(out, "[certificate_expires]"), "%s", out)
 	})
 }

@@ -153,7 +153,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("at the beginning: %+v", result)
 		}
 	}
-	text, _ := c.node.Run("check", "--goal=no-loss,failover,recovery,cdc") // it ends with 7
+	text, _ := c.node.Run("check", "--all", "--goal=no-loss,failover,recovery,cdc") // it ends with 7
 	for _, id := range printed {
 		f := findingIn(bare, id)
 		rig.Wants(t, text, slices.Concat([]string{f.Text}, f.SQL, []string{f.Command})...)

@@ -245,7 +245,7 @@ func (x *comeback) byOperator() {
 			"SELECT a, RANDOM_BYTES(1024) FROM n; SET GLOBAL "+shut)
 	})
 	x.n.Insist("config", "set", "rejoin=rewind")
-	x.says("check", "it may have written some after its restart")
+	x.says("check --all", "it may have written some after its restart")
 	x.says("server rejoin db1", "db1 --rewind`")
 	x.says("server rejoin db1 --rewind --dry-run", "nothing was changed")
 

@@ -9,7 +9,7 @@ import (
 
 	"kingbus/internal/mysql/binlog"
 	mysql "kingbus/internal/mysql/wire"
-	"kingbus/internal/node"
+	"kingbus/internal/node/archiving"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/test/kit/mysqltest"
@@ -122,7 +122,7 @@ func showBackups(b *browser, archive string, source *mysqltest.Instance, secret 
 
 // storeBackup stores an empty directory as a backup with a test, and returns its ID. Without a failure, it has passed.
 func storeBackup(t *testing.T, archive, failure string) string {
-	a, _, err := node.OpenArchive(t.Context(), config.Archive{URL: archive}, nil)
+	a, _, err := archiving.FromSettings(t.Context(), config.Archive{URL: archive}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -115,7 +115,7 @@ func (l *lifetime) rotate() {
 	}
 	rig.Wants(l.T, u.succeeds("--dry-run"), hidden, "Nothing was changed.")
 	u.interrupt("--yes", "--keep-old", "--account", "kingbus_admin")
-	report, _ := l.node.Run("check") // other findings decide the exit code
+	report, _ := l.node.Run("check", "--all") // other findings decide the exit code
 	rig.Wants(l.T, report, "rotation of kingbus_admin is unfinished")
 	next := l.password()
 	l.accepts(l.db3, "kingbus_admin", old, true)

@@ -68,7 +68,7 @@ func hiddenErrant(t *testing.T, flavour mysqltest.Flavour, byHand bool) {
 	}
 
 	wait.For(t, "the finding, without a rejoin", func() error {
-		out, _ := leader.Run("check")
+		out, _ := leader.Run("check", "--all")
 		return wait.That(strings.Contains(out, "[hidden_errant]"), "%s", out)
 	})
 	if out, err := leader.Run("finding", "accept", "hidden_errant", one.Name); err == nil {
@@ -89,7 +89,7 @@ func hiddenErrant(t *testing.T, flavour mysqltest.Flavour, byHand bool) {
 	rig.Execute(t, one, "SET SESSION TRANSACTION READ WRITE; TRUNCATE d.t; INSERT INTO d.t VALUES (1); "+
 		"RESET MASTER; SET GLOBAL gtid_slave_pos = '"+at+"'")
 	leader.Insist("server", "rejoin", one.Name)
-	if out, _ := leader.Run("check"); strings.Contains(out, "[hidden_errant]") {
+	if out, _ := leader.Run("check", "--all"); strings.Contains(out, "[hidden_errant]") {
 		t.Errorf("the proof has outlasted the data: %s", out)
 	}
 }

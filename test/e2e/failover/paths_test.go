@@ -142,7 +142,7 @@ func (x *paths) lost() {
 		return w.Code == verdict.WritesBlocked && strings.Contains(w.Text, "sessions from n2 (1)")
 	})
 	kill := fmt.Sprintf("KILL %d;", direct.Greeting().ConnectionID)
-	out, _ := x.node.Run("check") // it fails for other goals
+	out, _ := x.node.Run("check", "--all") // it fails for other goals
 	rig.Wants(x.t, out, "orphaned_sessions", kill)
 	rig.Execute(x.t, x.db, kill)
 	if err := <-blocked; err != nil {

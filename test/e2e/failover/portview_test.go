@@ -50,7 +50,7 @@ func (x *port) visible() {
 	other.Await("no networks", func(s api.Status) bool { return s.Port.Networks == "" })
 	if x.maria {
 		rig.Execute(t, x.db, "SET GLOBAL proxy_protocol_networks = '10.0.9.0/24, 127.0.0.0/8'")
-		out, _ = other.Run("check") // it fails for other goals
+		out, _ = other.Run("check", "--all") // it fails for other goals
 		if !strings.Contains(out, "includes the nodes at 127.0.0.1") {
 			t.Errorf("check does not name proxy_protocol_networks:\n%s", out)
 		}
@@ -70,7 +70,7 @@ func (x *port) lowQuota() {
 		loss := s.Verdict.Loss
 		return loss.Code == verdict.LossUnknown && strings.Contains(loss.Text, "max_user_connections")
 	})
-	out, err := usual.Run("check", "--goal", "no-loss")
+	out, err := usual.Run("check", "--all", "--goal", "no-loss")
 	if err == nil || !strings.Contains(out, "node n2: primary-listen") {
 		x.t.Errorf("check: %v\n%s", err, out)
 	}

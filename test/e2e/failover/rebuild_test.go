@@ -135,7 +135,7 @@ func TestRebuildMemoryTable(t *testing.T) {
 	rig.Execute(t, one, "DELETE FROM d.m WHERE a = 1")
 	rig.AwaitValue(t, two, "SELECT MAX(last_error_number) "+
 		"FROM performance_schema.replication_applier_status_by_worker", "1032")
-	if out, _ := n.Run("check"); !strings.Contains(out, "[memory_tables]") {
+	if out, _ := n.Run("check", "--all"); !strings.Contains(out, "[memory_tables]") {
 		t.Errorf("check does not name the MEMORY table:\n%s", out)
 	}
 

@@ -23,7 +23,7 @@ func TestRelaxedReplica(t *testing.T) {
 			relax := func() {
 				rig.Execute(t, x.replica, "SET GLOBAL innodb_flush_log_at_trx_commit = 2")
 				wait.For(t, "the record", rig.Paced(rig.CommandPause, func() error {
-					out, _ := x.n.Run("check") // it has obstacles
+					out, _ := x.n.Run("check", "--all") // it has obstacles
 					return wait.That(strings.Contains(out, "[relaxed_failover]"), "%s", out)
 				}))
 			}
@@ -46,7 +46,7 @@ func TestRelaxedReplica(t *testing.T) {
 			rig.Wants(t, out, "db2 is the source", "may lack rows")
 			t.Log(out, awaitEvents(t, x.n, "db2 may lack confirmed rows"))
 			t.Log(accept.Follow(x.n.Insisting(), nil))
-			if out, _ := x.n.Run("check"); strings.Contains(out, "crashed_relaxed") {
+			if out, _ := x.n.Run("check", "--all"); strings.Contains(out, "crashed_relaxed") {
 				t.Errorf("after the acceptance: %s", out)
 			}
 		})

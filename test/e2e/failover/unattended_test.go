@@ -224,7 +224,7 @@ func (u *unattended) playDoubts() {
 			return wait.That(strings.Contains(why, want), "the reason is %q, want %q", why, want)
 		}))
 		n := u.c.AwaitLeader()
-		check, _ := n.Run("check") // it fails if the cluster has no other replica
+		check, _ := n.Run("check", "--all") // it fails if the cluster has no other replica
 		rig.Wants(u.t, check, "not_rejoined")
 		rig.Wants(u.t, n.Insist("events"), want)
 	}

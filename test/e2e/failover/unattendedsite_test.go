@@ -258,7 +258,7 @@ func (u *unattended) protected() error {
 			return fmt.Errorf("%s is no candidate: %s%s", l.Name, l.Error, l.Obstacle)
 		}
 	}
-	out, err := n.Run("check", "--goal=no-loss,failover")
+	out, err := n.Run("check", "--all", "--goal=no-loss,failover")
 	return wait.That(err == nil, "%v\n%s", err, out)
 }
 

@@ -1,10 +1,13 @@
 package secrets
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"kingbus/internal/admin/api"
@@ -28,6 +31,7 @@ func TestLife(t *testing.T) {
 			l := &life{site: newSite(t, startServer(t, flavour, "db1"), startServer(t, flavour, "db2"))}
 			l.db1, l.db2, l.work = l.servers[0], l.servers[1], mysqltest.OpenDir(t)
 			l.setUp()
+			l.notify()
 			l.backUp(flavour)
 			l.rotate()
 			l.addRestored(flavour)
@@ -95,6 +99,20 @@ func (l *life) learnChannel(db *mysqltest.Instance) {
 	l.secrets[secret] = "the password of the channel of " + db.Name
 }
 
+// notify gives the cluster a webhook through one node, and tests it at another one.
+func (l *life) notify() {
+	var calls atomic.Int32
+	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) }))
+	l.Cleanup(hook.Close)
+	l.run("notify", "set", "--webhook-file", l.write("webhook", hook.URL+"/never-to-be-seen"))
+	l.printed.WriteString(l.cluster.Nodes["n2"].Insist("notify", "test"))
+	l.run("config", "show")
+	l.run("events")
+	if calls.Load() == 0 {
+		l.Error("the webhook has got no test")
+	}
+}
+
 func (l *life) rotate() {
 	rotate := l.asDBA("server", "rotate-password", "--backup-password-file", l.path("backup.pw"))
 	l.run(append(rotate, "--dry-run")...)
@@ -116,6 +134,12 @@ func (l *life) backUp(flavour mysqltest.Flavour) {
 	create := []string{"backup", "create", "--password-file", l.path("backup.pw")}
 	l.awaitArchive()
 	l.printed.WriteString(l.onArchive(append(create, "--dry-run", "--and-compare", "--strict")...))
+	ask := rig.Command(l.Context(), l.T, "backup", "create", "--dry-run", "--config", l.node.Config)
+	onNode, err := ask.CombinedOutput()
+	l.printed.Write(onNode)
+	if err != nil {
+		l.Errorf("the command has not got the password from the node: %v\n%s", err, onNode)
+	}
 	wrong := append([]string{"backup", "create", "--dry-run", "--password-file", l.path("dba.pw")}, l.archive...)
 	if out, err := rig.Command(l.Context(), l.T, wrong...).CombinedOutput(); err == nil {
 		l.Errorf("the dry run has accepted a wrong password:\n%s", out)
@@ -153,7 +177,7 @@ func (l *life) addRestored(flavour mysqltest.Flavour) {
 
 func (l *life) failOver() {
 	wait.For(l, "the protection", rig.Paced(rig.CommandPause, func() error {
-		out, err := l.try("check", "--goal=no-loss")
+		out, err := l.try("check", "--all", "--goal=no-loss")
 		return wait.That(err == nil, "%s", out)
 	}))
 	l.db1.Kill()

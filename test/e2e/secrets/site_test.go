@@ -90,7 +90,12 @@ var (
 // The options of a MariaDB before `kingbus server prepare`, and with the lines that it asks for. The first ones
 // matter, because the command logs its statements only while commits do not wait.
 var (
-	plainMaria   = append([]string{"--log-slave-updates", "--innodb-log-file-size=32M"}, logEverything...)
+	plainMaria = append([]string{
+		"--log-slave-updates", "--innodb-log-file-size=32M",
+		// The audit plugin appends to the general log, so the search for secrets reads both.
+		"--plugin-load-add=server_audit", "--server-audit-logging=ON", "--server-audit-file-path=general.log",
+		"--server-audit-file-rotations=0", "--server-audit-query-log-limit=100000",
+	}, logEverything...)
 	guardedMaria = append([]string{
 		"--read-only", "--rpl-semi-sync-master-enabled", "--rpl-semi-sync-master-timeout=4294967295",
 		"--rpl-semi-sync-master-wait-point=AFTER_SYNC", "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",

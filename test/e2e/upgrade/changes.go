@@ -96,6 +96,7 @@ func clusterChanges() []Change {
 		{Command: "node add n4 $N4 --learner", Prepare: "start n4"},
 		{Command: "node promote n4"},
 		{Command: "node remove n4 --verify"},
+		{Command: "node remove n4 --wiped"},
 	}
 }
 
@@ -108,7 +109,8 @@ func serverChanges() []Change {
 		{Command: "server change db2 --priority 50"},
 		{
 			Command: "server rotate-password --account repl --new-password-file $PASSWORD --ssl-ca $DB1_CA " +
-				"--skip db2 --replica $DB2 --keep-old --backup-password-file $PASSWORD --yes --dry-run" + manager,
+				"--skip db2 --replica $DB2 --keep-old --backups --backup-password-file $PASSWORD --yes --dry-run" +
+				manager,
 			Unfit: "the administrator lacks privileges",
 		},
 		{Command: "server change db1 --ssl-ca $DB1_CA --password-file $PASSWORD"},
@@ -136,6 +138,9 @@ func serverChanges() []Change {
 		{Command: "config set archive-unencrypted=true"},
 		{Command: "config set primary-accept-window=true", Needs: 13},
 		{Command: "config set compare-suspects=timer", Needs: 13},
+		{Command: "maintenance --end --limit 1h --servers db2 --despite replica", Needs: 13},
+		{Command: "maintenance --wait"},
+		{Command: "notify set --resume --webhook-file /dev/null --heartbeat-file /dev/null", Needs: 13},
 		{Command: "config set inject-empty=true"},
 		{Command: "config set source-syncs=innodb"},
 		{Command: "config set hidden-statement-tables=ops.beat"},

@@ -182,7 +182,7 @@ func Exported(t *testing.T, s *stream.Stream, name string) []byte {
 // missing files.
 func Archived(t *testing.T, s *stream.Stream, missing ...string) (a *archive.Archive, owner archive.Owner) {
 	t.Helper()
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,9 +16,9 @@ import (
 )
 
 // New returns a new key.
-func New(t testing.TB) *age.X25519Identity {
+func New(t testing.TB) *age.HybridIdentity {
 	t.Helper()
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	if err != nil {
 		t.Fatal(err)
 	}

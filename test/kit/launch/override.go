@@ -7,8 +7,8 @@ import (
 
 // lists are the flags that some command takes several times. TestRepeatedFlags compares them with the commands.
 var lists = strings.Fields(`--accept-key --account --binlog --can-stop --connection --despite --exclude --expect --from
-	--goal --ignore --ignore-client --ignore-table --kind --priority --privileges --remove --replace --replica --skip
-	--skip-gtid --table --tables --tls-name --variable --where`)
+	--goal --ignore --ignore-client --ignore-table --kind --priority --privileges --remove --replace --replica
+	--servers --skip --skip-gtid --table --tables --tls-name --variable --where`)
 
 // Override returns the arguments for kingbus without the flags that later ones override. So a helper can give
 // defaults, and its callers can append other values, which kingbus itself would refuse.

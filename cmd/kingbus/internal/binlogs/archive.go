@@ -16,7 +16,6 @@ import (
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/base/input"
-	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/inspect"
@@ -45,7 +44,7 @@ func archiveKeyCommand(p cli.Process) *cobra.Command {
 		Use:   "key",
 		Short: "Create a key to encrypt the archive",
 		Long: `Create a private key for --archive-identity-file, and print it. The comment above it has the
-public key, for --archive-recipient. It is a key of age: 'age-keygen' creates the same.
+public key, for --archive-recipient. It is a post-quantum key of age, as 'age-keygen -pq' creates.
 Such a key also serves as --data-key-file.
 
 Keep a copy outside of the nodes. Without the key, nobody can read the archive.`,
@@ -54,7 +53,7 @@ Keep a copy outside of the nodes. Without the key, nobody can read the archive.`
 	}
 	out := cli.JSONFlag(cmd, p)
 	cmd.RunE = func(*cobra.Command, []string) error {
-		key, err := age.GenerateX25519Identity()
+		key, err := age.GenerateHybridIdentity()
 		if err == nil {
 			err = out.Result(map[string]string{"public_key": key.Recipient().String(), "private_key": key.String()},
 				fmt.Sprintf("# public key: %s\n%s", key.Recipient(), key))
@@ -91,7 +90,7 @@ func archiving(p cli.Process, cmd *cobra.Command, run func(ctx context.Context, 
 		if own.URL == "" {
 			return cli.UsageError("--archive-identity-file needs --archive URL; nodes have their own key")
 		}
-		if a.direct, _, err = node.OpenArchive(cmd.Context(), withIdentity(p, own), nil); err != nil {
+		if a.direct, _, err = p.OpenArchive(cmd.Context(), withIdentity(p, own), nil); err != nil {
 			return cli.WithCode(cli.ExitUsage, err)
 		}
 		if err := CheckArchive(cmd.Context(), a.direct); err != nil {

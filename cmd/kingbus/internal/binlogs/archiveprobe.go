@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive/store"
 )
@@ -58,7 +57,7 @@ If the archive has anything but marks, the command changes nothing, and its exit
 		if err := cli.CheckArchiveAddress(cmd.Context(), args[0]); err != nil {
 			return cli.WithCode(cli.ExitUsage, err)
 		}
-		a, _, err := node.OpenArchive(cmd.Context(), config.Archive{URL: args[0]}, nil)
+		a, _, err := p.OpenArchive(cmd.Context(), config.Archive{URL: args[0]}, nil)
 		if err != nil {
 			return cli.WithCode(cli.ExitUsage, err)
 		}

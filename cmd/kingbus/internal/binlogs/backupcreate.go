@@ -19,7 +19,6 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/failover/trust"
 	"kingbus/internal/mysql/dialer"
-	"kingbus/internal/node"
 	"kingbus/internal/recovery/backup"
 	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/recovery/backup/scratch"
@@ -57,7 +56,7 @@ server's programs in the same version, and disk space for one copy.
 
 It chooses among the servers of the cluster, which the archive lists, or among those in --from.
 It copies the first suitable replica, and the source (primary) only if there is none.
-"kingbus server prepare --backup-password-file" creates the account with which it logs in.
+"kingbus server prepare --backups" creates the account with which it logs in.
 The archive has the TLS keys of the managed servers. A server with a different key gets no
 password, and the command goes on with the next one.
 
@@ -79,7 +78,7 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 		Use:   "create",
 		Short: "Copy a server, check the copy, and store it in the archive",
 		Long:  backupCreateHelp,
-		Example: `  kingbus backup create --password-file backup.pw
+		Example: `  kingbus backup create
   kingbus backup create --from r1,db1 --password-file backup.pw
   kingbus backup create --from-dir /mnt/copy`,
 		Args: cobra.NoArgs,
@@ -97,15 +96,16 @@ func backupCreateCommand(p cli.Process) *cobra.Command {
 	}
 	cli.StrictFlag(cmd, cli.HasWarnings)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := r.setUp(); err != nil {
+		settings, loadErr := load()
+		node, _ := cli.NodeOfArchive(cmd, p, settings.URL) // without one, the operator gives the password
+		if err := r.setUp(cmd.Context(), node); err != nil {
 			return err
 		}
 		if r.dry && r.cfg.FromDir != "" {
 			return cli.WithCode(cli.ExitFailed, out.Planned(r.preview(cmd.Context())))
 		}
-		settings, err := load()
-		if err != nil {
-			return err
+		if loadErr != nil {
+			return loadErr
 		}
 		if r.dry {
 			return cli.WithCode(cli.ExitFailed, out.Planned("no server and no archive has refused the backup",
@@ -158,7 +158,7 @@ func (r *backupCreation) addFlags(cmd *cobra.Command) {
 	flags.Lookup("and-compare").Hidden = true
 	flags.StringVar(&r.login.User, "user", cli.BackupUser, "account at the servers")
 	flags.StringVar(&r.passwordFile, "password-file", "",
-		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
+		"`FILE` with the password of --user, \"-\" for standard input; default: that of the cluster, or ask")
 	flags.StringVar(&r.login.CA, "ssl-ca", "", "`FILE` with the CA certificates (PEM) of the servers")
 	cli.AcceptKeyFlag(cmd)
 	flags.BoolVar(&r.unencrypted, "unencrypted", false, "allow an archive without encryption")
@@ -203,7 +203,7 @@ func storedBackupText(m backups.Manifest) string {
 }
 
 // setUp completes r.cfg from the flags.
-func (r *backupCreation) setUp() (err error) {
+func (r *backupCreation) setUp(ctx context.Context, node *cli.Client) (err error) {
 	cfg := &r.cfg
 	switch {
 	case r.dry && r.resume:
@@ -228,7 +228,7 @@ func (r *backupCreation) setUp() (err error) {
 		return err
 	}
 	if cfg.FromDir == "" {
-		if r.login.Password, err = cli.ReadSecret(r.p, r.passwordFile); err != nil {
+		if r.login.Password, err = cli.ReadBackupSecret(ctx, r.p, node, r.login.User, r.passwordFile); err != nil {
 			return err
 		}
 	}
@@ -256,7 +256,7 @@ func (r *backupCreation) preview(ctx context.Context) (string, error) {
 }
 
 func (r *backupCreation) run(ctx context.Context, settings config.Archive) (m backups.Manifest, err error) {
-	to, warning, err := node.OpenArchive(ctx, settings, nil)
+	to, warning, err := r.p.OpenArchive(ctx, settings, nil)
 	if err != nil {
 		return m, cli.WithCode(cli.ExitUsage, err)
 	}

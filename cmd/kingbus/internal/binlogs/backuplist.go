@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/inspect"
@@ -36,7 +35,7 @@ lacks its state.`,
 		if err != nil {
 			return err
 		}
-		a, _, err := node.OpenArchive(cmd.Context(), settings, nil)
+		a, _, err := p.OpenArchive(cmd.Context(), settings, nil)
 		if err != nil {
 			return cli.WithCode(cli.ExitUsage, err)
 		}

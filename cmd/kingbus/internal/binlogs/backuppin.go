@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/node"
 	"kingbus/internal/storage/archive/backups"
 )
 
@@ -57,7 +56,7 @@ func pinning(
 		if err != nil {
 			return err
 		}
-		a, _, err := node.OpenArchive(cmd.Context(), settings, nil)
+		a, _, err := p.OpenArchive(cmd.Context(), settings, nil)
 		if err != nil {
 			return cli.WithCode(cli.ExitUsage, err)
 		}

@@ -12,8 +12,8 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/failover/mysqlctl"
-	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/password"
 	"kingbus/internal/setup/schedule"
 	"kingbus/internal/storage/archive"
 )
@@ -23,15 +23,17 @@ type backupSchedule struct {
 	p    cli.Process
 	opts schedule.Options
 	now  bool
+	node *cli.Client // nil if this machine has none
 }
 
 const backupScheduleHelp = `Set up the systemd timer that makes and tests a backup each night at 03:00. Run the
 command as root on each database machine. The machines agree on one backup each night.
 
-It takes the archive and its key from the node on this machine. It copies the key and the password
-of the backup's account into /etc/kingbus-backup, writes the settings of the service there, lets
-the service write into an archive directory, and enables the timer. A new timer also compares the
-rows of each replica with the source: once a week, and after each backup the suspect tables.
+It takes the archive, its key and the password of the backup's account from the node on this
+machine. It copies the key and the password into /etc/kingbus-backup, writes the settings of the
+service there, lets the service write into an archive directory, and enables the timer. A new timer
+also compares the rows of each replica with the source: once a week, and after each backup the
+suspect tables.
 
 Before it enables the timer, it tries the archive, and the account and its privileges at each
 server, as the service would. After a refusal, the files are as before.
@@ -45,7 +47,7 @@ func backupScheduleCommand(p cli.Process) *cobra.Command {
 		Use:   "schedule",
 		Short: "Set up the nightly backup and the weekly comparison on this machine",
 		Long:  backupScheduleHelp,
-		Example: `  kingbus backup schedule --password-file backup.pw --now
+		Example: `  kingbus backup schedule --now
   kingbus backup schedule --password-file backup.pw --replace password`,
 		Args: cobra.NoArgs,
 	}
@@ -54,7 +56,9 @@ func backupScheduleCommand(p cli.Process) *cobra.Command {
 	flags.StringSliceVar(&s.opts.From, "from", nil, "`HOST[:PORT]` of all servers, with commas; default for a new "+
 		"timer, or with --replace from: those that the cluster has at each backup")
 	flags.StringVar(&s.opts.PasswordFile, "password-file", "", "`FILE` with the password of "+cli.BackupUser+
-		", \"-\" for standard input; default: keep the stored one, or ask")
+		", \"-\" for standard input; default: the timer's own, that of the cluster, or ask")
+	fetch := flags.Bool("fetch-password", false, "only give the timer the password that the cluster has got since; "+
+		"the service does that before each backup")
 	flags.BoolVar(&s.opts.Compare, "compare", false, "also compare the rows of each replica with the source once "+
 		"a week; default: yes for a new timer on a machine with a node, unless you give --compare=false")
 	flags.BoolVar(&s.now, "now", false, "run the nightly job at once, and wait for it. It makes and tests a "+
@@ -79,9 +83,34 @@ func backupScheduleCommand(p cli.Process) *cobra.Command {
 		if s.opts.Archive, err = load(); err != nil {
 			return err
 		}
+		s.node, err = cli.NodeOfArchive(cmd, p, s.opts.Archive.URL)
+		if *fetch && !*dry {
+			return cli.WithCode(cli.ExitFailed, s.fetchPassword(cmd.Context(), on, out, err))
+		}
 		return cli.WithCode(cli.ExitFailed, s.run(cmd.Context(), on, out, *dry))
 	}
 	return cmd
+}
+
+// fetchPassword does the work of --fetch-password. noNode is why there is no client for a node, or nil.
+func (s *backupSchedule) fetchPassword(ctx context.Context, on schedule.Machine, out cli.Printer, noNode error) error {
+	var stored *password.StoredBackup
+	err := noNode
+	if err == nil {
+		stored, err = s.node.StoredBackup(ctx)
+	}
+	if err != nil && !errors.Is(err, cli.ErrOtherArchive) {
+		return fmt.Errorf("the timer keeps its password, because the node cannot be asked: %w", err)
+	}
+	changed, err := on.FollowCluster(stored)
+	if err != nil {
+		return err
+	}
+	text := "the timer keeps its password"
+	if changed {
+		text = "the timer has got the new password of " + cli.BackupUser
+	}
+	return out.Result(schedule.Result{Changed: changed}, text)
 }
 
 // plainServer has no character at which systemd would split or unquote a word.
@@ -107,9 +136,11 @@ func (s *backupSchedule) checkFlags() error {
 }
 
 func (s *backupSchedule) run(ctx context.Context, on schedule.Machine, out cli.Printer, dry bool) error {
-	s.opts.ReadPassword = func(file string) (string, string, error) { return cli.ReadPassword(s.p, file) }
+	s.opts.ReadPassword = func(file string) (string, string, error) {
+		return cli.ReadBackupPassword(ctx, s.p, s.node, cli.BackupUser, file)
+	}
 	s.opts.OpenArchive = func(ctx context.Context, cfg config.Archive) (*archive.Archive, error) {
-		a, _, err := node.OpenArchive(ctx, cfg, nil)
+		a, _, err := s.p.OpenArchive(ctx, cfg, nil)
 		return a, err
 	}
 	plan, err := schedule.NewPlan(ctx, on, s.opts)

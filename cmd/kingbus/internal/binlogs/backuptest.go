@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
-	"kingbus/internal/node"
 	"kingbus/internal/recovery/backup/archived"
 	"kingbus/internal/recovery/backup/restorer"
 	"kingbus/internal/recovery/restore/standalone"
@@ -143,7 +142,7 @@ func (b *backupTests) record(ctx context.Context, from *archived.Archive, t rest
 // catchUp tests the skipped backups, oldest first, so that each test can begin where the previous one has ended.
 func (b *backupTests) catchUp(ctx context.Context, r restorer.Request) (done []restorer.Tested) {
 	var l inspect.BackupList
-	a, _, err := node.OpenArchive(ctx, b.settings, nil)
+	a, _, err := b.p.OpenArchive(ctx, b.settings, nil)
 	if err == nil {
 		l, err = ListBackups(ctx, a)
 	}

@@ -14,7 +14,6 @@ import (
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/wire"
-	"kingbus/internal/node"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/storage/archive/backups"
 )
@@ -51,7 +50,7 @@ func (r *backupCreation) try(ctx context.Context, settings config.Archive) error
 
 // tryArchive begins a backup, which reads and writes, and cancels it.
 func (r *backupCreation) tryArchive(ctx context.Context, settings config.Archive) (*trust.Guard, error) {
-	to, _, err := node.OpenArchive(ctx, settings, nil)
+	to, _, err := r.p.OpenArchive(ctx, settings, nil)
 	if err != nil {
 		return nil, err
 	}

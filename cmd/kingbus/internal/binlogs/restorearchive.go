@@ -15,7 +15,6 @@ import (
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/mysql/dialer"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/node"
 	"kingbus/internal/recovery/restore"
 	"kingbus/internal/recovery/restore/standalone"
 	"kingbus/internal/settings/config"
@@ -145,7 +144,7 @@ func readArchive[T any](
 	stalled.Note("reading the archive", 0)
 	var opened *archive.Archive
 	cfg.Archive = func(ctx context.Context, wrap func(store.Store) store.Store) (*archive.Archive, error) {
-		from, warning, err := node.OpenArchive(ctx, withIdentity(p, settings), func(s store.Store) store.Store {
+		from, warning, err := p.OpenArchive(ctx, withIdentity(p, settings), func(s store.Store) store.Store {
 			return wrap(store.Outlast(s, p.Patience))
 		})
 		if err != nil {

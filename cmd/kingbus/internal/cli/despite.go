@@ -76,14 +76,14 @@ func (d *Despite) RefuseFor(better string, reasons ...Reason) error {
 	if better != "" {
 		ways = "\n" + better + "\nTo accept the risk, run:\n  "
 	}
-	return WithCode(ExitFailed, errors.New("nothing was changed, because the result may be wrong:"+reasonLines(open)+
+	return WithCode(ExitFailed, errors.New("nothing was changed, because the result may be wrong:"+ReasonLines(open)+
 		ways+d.Command(open)))
 }
 
 // Ask is Refuse, but at a terminal, the operator can accept the reasons by typing their codes.
 func (d *Despite) Ask(ctx context.Context, reasons ...Reason) error {
 	if open := d.Open(reasons...); len(open) > 0 && IsTerminal(d.p.Stdin) {
-		fmt.Fprintf(d.p.Stderr, "\nThe result may be wrong:%s\n", reasonLines(open))
+		fmt.Fprintf(d.p.Stderr, "\nThe result may be wrong:%s\n", ReasonLines(open))
 		if Confirmed(ctx, d.p, Codes(open)) {
 			d.Accept(strings.Split(Codes(open), ",")...)
 		}
@@ -97,7 +97,7 @@ func Unfinished(open []Reason, state, next string) error {
 	if len(open) == 0 {
 		return nil
 	}
-	return WithCode(ExitDoubt, errors.New(state+", but the result may be wrong:"+reasonLines(open)+"\n"+
+	return WithCode(ExitDoubt, errors.New(state+", but the result may be wrong:"+ReasonLines(open)+"\n"+
 		cmp.Or(next, "Check that before you use it. --despite "+Codes(open)+" accepts it in advance")))
 }
 
@@ -119,7 +119,8 @@ func Codes(reasons []Reason) string {
 	return strings.Join(slices.Compact(codes), ",")
 }
 
-func reasonLines(reasons []Reason) (text string) {
+// ReasonLines returns a line break and an indented line for each reason.
+func ReasonLines(reasons []Reason) (text string) {
 	for _, r := range reasons {
 		text += "\n  " + Printable(r.Code+": "+r.Text)
 	}

@@ -12,7 +12,6 @@ import (
 
 	"kingbus/internal/failover/trust"
 	"kingbus/internal/mysql/dialer"
-	"kingbus/internal/node/archiving"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
 	"kingbus/internal/storage/archive/store"
@@ -58,7 +57,7 @@ func (c *Client) ClusterPolicy(ctx context.Context) (dialer.Policy, error) {
 
 // ArchiveGuard returns the Guard of the archive at a URL.
 func ArchiveGuard(ctx context.Context, p Process, url string) (*trust.Guard, error) {
-	a, _, err := archiving.FromSettings(ctx, config.Archive{URL: url}, func(s store.Store) store.Store {
+	a, _, err := p.OpenArchive(ctx, config.Archive{URL: url}, func(s store.Store) store.Store {
 		return store.Outlast(s, p.Patience)
 	})
 	if err != nil {

@@ -64,8 +64,12 @@ func LoadSettings(cmd *cobra.Command, p Process, in config.Input, forCommand boo
 	}
 	if forCommand {
 		in.Environ = slices.DeleteFunc(slices.Clone(in.Environ), program.IsHookVariable)
+		in = withNode(in)
 	}
 	c, err := config.Load(in)
+	if err == nil && forCommand {
+		err = adoptBucketLogin(in.NamedFile(), c.Archive.URL)
+	}
 	return c, WithCode(ExitUsage, err)
 }
 

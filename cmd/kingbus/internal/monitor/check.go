@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,8 +48,9 @@ each, and says how long a failover would take now.
 
 Then it lists its findings, each with the command or statement that fixes it. Apply the fixes in
 that order. If something blocks writes now, it comes first. The numbered findings block a goal, and
-those of the level warning or remark do not. Each ends with a code in brackets, which
-docs/findings.md explains.
+warnings do not. Each ends with a code in brackets, which docs/findings.md explains. A healthy
+site has none. The last line counts what only --all and --json show: remarks, accepted findings,
+and the known exceptions to the goals.
 
 Without arguments, the command asks a kingbus node, which inspects the source (your primary) and
 the other servers that it manages. If you have no node yet, give the HOST[:PORT] of your
@@ -82,6 +84,7 @@ func checkCommand(p cli.Process) *cobra.Command {
 		"only these `GOALS`, separated by commas: no-loss, failover, recovery, cdc, undo, alike",
 	)
 	alike := flags.Bool("alike", false, "also require replicas like the source, and machines that are fully set up")
+	all := flags.Bool("all", false, "also show remarks, accepted findings, and the known exceptions to the goals")
 	var login mysqlctl.Server
 	flags.StringVar(&login.User, "user", "root", "with SOURCE: account on the servers")
 	password := flags.String("password-file", "",
@@ -124,7 +127,7 @@ func checkCommand(p cli.Process) *cobra.Command {
 		if *strict {
 			doubtCheck(cmd.Context(), p, shown, len(args) == 0, ask)
 		}
-		return printCheck(out, shown)
+		return printCheck(out, shown, *all)
 	}
 	return cmd
 }
@@ -202,10 +205,20 @@ func checkServers(
 }
 
 // printCheck prints a report, and returns an error with its exit code unless all goals are reached.
-func printCheck(out cli.Printer, r check.Report) error {
+func printCheck(out cli.Printer, r check.Report, all bool) error {
 	err := out.Data(r)
 	if !*out.AsJSON {
-		err = cli.PrintTrimmed(out.Process.Stdout, func(w io.Writer) error { return writeCheck(w, r) })
+		shown, hidden := r, ""
+		if !all {
+			shown, hidden = withoutDetails(r)
+		}
+		err = cli.PrintTrimmed(out.Process.Stdout, func(w io.Writer) error {
+			if err := writeCheck(w, shown); err != nil {
+				return err
+			}
+			_, err := io.WriteString(w, hidden)
+			return err
+		})
 	}
 	switch {
 	case err != nil || r.Answer == check.Yes:
@@ -214,6 +227,30 @@ func printCheck(out cli.Printer, r check.Report) error {
 		return cli.WithCode(cli.ExitNotReached, errors.Join(errors.New("a goal is not reached"), cli.ErrLogged))
 	}
 	return cli.WithCode(cli.ExitUnknown, errors.Join(errors.New("a goal is unknown"), cli.ErrLogged))
+}
+
+// withoutDetails returns a report without what a healthy site has for good, and the line that counts these parts.
+func withoutDetails(r check.Report) (_ check.Report, line string) {
+	known, warnings := 0, len(r.Warnings)
+	r.Goals = slices.Clone(r.Goals)
+	for i, g := range r.Goals {
+		r.Goals[i].Text, known = cmp.Or(g.Brief, g.Text), known+g.KnownExceptions
+	}
+	r.Warnings = slices.DeleteFunc(slices.Clone(r.Warnings), func(f health.Finding) bool { return f.Accepted })
+	var parts []string
+	count := func(what string, n int) {
+		if n > 0 {
+			parts = append(parts, fmt.Sprintf("%s: %d", what, n))
+		}
+	}
+	count("remarks", len(r.Condensed().Remarks))
+	count("accepted findings", warnings-len(r.Warnings))
+	count("known exceptions", known)
+	r.Remarks = nil
+	if len(parts) == 0 {
+		return r, ""
+	}
+	return r, "\nAdd --all to see " + strings.Join(parts, ", ") + "\n"
 }
 
 // blocksWrites reports whether a warning says that applications cannot write now.

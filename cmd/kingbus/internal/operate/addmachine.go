@@ -77,13 +77,3 @@ func afterPrepare(ctx context.Context, plan *prepare.Plan) (text string) {
 	}
 	return text
 }
-
-// localTimer returns the password file of this machine's timer, or "" if no timer here uses cli.BackupUser.
-func localTimer() string {
-	settings, err := os.ReadFile(schedule.SettingsFile)
-	ownAccount := strings.Contains(string(settings), "--user") && !strings.Contains(string(settings), cli.BackupUser)
-	if _, missing := os.Stat(schedule.PasswordFile); err != nil || missing != nil || ownAccount {
-		return ""
-	}
-	return schedule.PasswordFile
-}

@@ -47,7 +47,7 @@ the time while applications use either server, while the replica is behind, and 
 lacks PROCESS, which shows the load. With --if-older-than, the default is always 8 %.
 
 It logs in to both servers with the backup's account, or with --user. The account needs SELECT
-on all tables, and BINLOG MONITOR on MariaDB. "kingbus server prepare --backup-password-file"
+on all tables, and BINLOG MONITOR on MariaDB. "kingbus server prepare --backups"
 grants that.`
 
 // comparing is one run of `kingbus server compare`.
@@ -85,7 +85,7 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 		Use:   "compare [NAME]",
 		Short: "Compare the rows of a replica with those of the source",
 		Long:  serverCompareHelp,
-		Example: `  kingbus server compare r1 --password-file backup.pw
+		Example: `  kingbus server compare r1
   kingbus server compare r1 --user dba --table 'shop.*' --exclude shop.sessions`,
 		Args: cobra.MaximumNArgs(1),
 	}
@@ -93,7 +93,7 @@ func serverCompareCommand(p cli.Process) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&r.login.User, "user", cli.BackupUser, "account at both servers")
 	flags.StringVar(&r.passwordFile, "password-file", "",
-		"`FILE` with the password of --user, \"-\" for standard input; default: ask")
+		"`FILE` with the password of --user, \"-\" for standard input; default: that of the cluster, or ask")
 	flags.StringVar(&r.login.CA, "ssl-ca", "", "`FILE` with the CA certificates (PEM) of the servers")
 	cli.AcceptKeyFlag(cmd)
 	flags.StringArrayVar(&r.tables, "table", nil,
@@ -207,7 +207,7 @@ func (r *comparing) run(ctx context.Context, args []string) (out Compared, err e
 	if err != nil {
 		return out, err
 	}
-	if r.login.Password, err = cli.ReadSecret(r.p, r.passwordFile); err != nil {
+	if r.login.Password, err = cli.ReadBackupSecret(ctx, r.p, r.c, r.login.User, r.passwordFile); err != nil {
 		return out, err
 	}
 	d := &dialer.Dialer{}

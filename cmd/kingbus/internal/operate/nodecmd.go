@@ -242,12 +242,16 @@ The command fails if the remaining nodes that are up would not be a majority.
 A disk can have corruption that shows only when it is read. The nodes repair it with the logs
 of the others, so each node that is removed is one copy less. With --verify, the command
 first reads the logs of all nodes, as ` + "`kingbus verify`" + ` does, and removes the node only
-if the others are sound. That takes as long as reading the whole binlog.`,
+if the others are sound. That takes as long as reading the whole binlog.
+
+The disk of the machine keeps the secrets of the cluster. So kingbus reports the finding
+removed_node until you have rotated them, or until you give --wiped, which also works later.`,
 		Example: "  kingbus node remove n4\n  kingbus node remove n4 --verify",
 		Args:    cobra.ExactArgs(1),
 	}
 	verify := cmd.Flags().Bool("verify", false, "first check the logs of the nodes that stay; if one has corruption, "+
 		"remove nothing")
+	wiped := cmd.Flags().Bool("wiped", false, "the disk of the node is wiped, or stays with this cluster")
 	out, dry := cli.JSONFlag(cmd, p), cli.DryRunFlag(cmd)
 	return nodeSubcommand(p, cmd, func(ctx context.Context, c *cli.Client, args []string) error {
 		name := args[0]
@@ -267,7 +271,18 @@ if the others are sound. That takes as long as reading the whole binlog.`,
 		if err := api.OpRemoveNode.Call(ctx, c.Client, name); err != nil {
 			return err
 		}
-		if !was {
+		secrets := "\nIts disk has secrets of the cluster: rotate those that `kingbus check` names, or wipe the " +
+			"disk, and run this command again with --wiped."
+		if *wiped {
+			if err := api.OpForgetNode.Call(ctx, c.Client, name); err != nil {
+				return fmt.Errorf("%s was removed, but --wiped was not recorded: %w", name, err)
+			}
+			secrets = ""
+		}
+		switch {
+		case !was && *wiped:
+			return out.Done(name + " is not a member, and its secrets no longer count")
+		case !was:
 			return out.Done(name + " is not a member; nothing to do")
 		}
 		voters := before.Voters()
@@ -276,7 +291,7 @@ if the others are sound. That takes as long as reading the whole binlog.`,
 		}
 		return out.Done(fmt.Sprintf("%s was removed. %s\nIts process ends by itself with exit code %d, and starting "+
 			"it again does not help; remove its data directory before you add it again.%s",
-			m, votersText(voters), cli.ExitRefused, removedHint(*verify)))
+			m, votersText(voters), cli.ExitRefused, removedHint(*verify)+secrets))
 	})
 }
 

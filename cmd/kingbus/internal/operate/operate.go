@@ -15,6 +15,7 @@ func Commands(p cli.Process) []*cobra.Command {
 	return []*cobra.Command{
 		switchoverCommand(p),
 		failoverCommand(p),
+		maintenanceCommand(p),
 		sourceCommand(p),
 		serverCommand(p),
 		nodeCommand(p),

@@ -44,6 +44,7 @@ type preparation struct {
 	// created, which no file gets.
 	encrypted     bool
 	created       []prepare.Login
+	storedBackup  *password.StoredBackup // nil if the cluster has none
 	storePassword func(context.Context, password.RotationStage) error
 	plan          *prepare.Plan
 	dialer        dialer.Dialer
@@ -106,9 +107,13 @@ func serverPrepareCommand(p cli.Process) *cobra.Command {
 	r.statementTime = cli.DurationFlag(flags, "statement-timeout", prepare.StatementTime,
 		"how long to wait for each statement, except for the copy of a server; 0 is no limit")
 	r.opts.Priorities = prioritiesFlag(cmd)
+	flags.BoolVar(&r.opts.PlainDisks, "plain-disks", false,
+		"begin although the source encrypts its data, and the nodes have no data key")
+	backups := flags.Bool("backups", false,
+		"also create "+cli.BackupUser+" for backups and comparisons, with a password that the cluster stores")
 	backupFile := flags.String("backup-password-file", "",
-		"also create "+cli.BackupUser+" for backups and comparisons, with the password in `FILE`, generated if "+
-			"missing. The cluster stores it, unless compare-suspects=timer")
+		"like --backups, with the password in `FILE`, for a machine without a node. A missing file gets the "+
+			"cluster's password, or a new one. With compare-suspects=timer, only the file has it")
 	r.out = cli.JSONFlag(cmd, p)
 	ask := cli.AskFlags(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -116,7 +121,7 @@ func serverPrepareCommand(p cli.Process) *cobra.Command {
 		if err := r.setUp(cmd.Context(), ask, args); err != nil {
 			return cli.WithCode(cli.ExitFailed, err)
 		}
-		if err := r.addBackupAccount(*backupFile); err != nil {
+		if err := r.addBackupAccount(cmd.Context(), *backups, *backupFile); err != nil {
 			return cli.WithCode(cli.ExitFailed, err)
 		}
 		return cli.WithCode(cli.ExitFailed, r.run(cmd.Context()))

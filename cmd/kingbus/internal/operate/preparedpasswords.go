@@ -15,25 +15,49 @@ import (
 	"kingbus/internal/setup/prepare"
 )
 
-// addBackupAccount lets `server prepare` create cli.BackupUser, unless file is "". A missing file gets the
-// password of the last rotation, or else a new one.
-func (r *preparation) addBackupAccount(file string) error {
-	switch file {
-	case "":
-		return nil
-	case "-":
+// addBackupAccount lets `server prepare` create cli.BackupUser, if that is wanted or file is given. Without an existing
+// file, the account gets the password that the cluster has, or else a new one.
+func (r *preparation) addBackupAccount(ctx context.Context, wanted bool, file string) error {
+	known := r.opts.Rotated[cli.BackupUser].Current
+	if b := r.storedBackup; b != nil && b.User == cli.BackupUser {
+		known = b.Password
+	}
+	login := prepare.Login{User: cli.BackupUser, Password: cmp.Or(known, prepare.NewPassword(""))}
+	switch {
+	case file == "-":
 		return cli.UsageError("--backup-password-file needs a file, which each backup reads")
+	case file == "" && !wanted:
+		return nil
+	case file == "":
+		return r.keepBackupAccount(ctx, login, known == "")
 	}
 	_, err := os.Stat(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = cli.WriteNew(file, func(w io.Writer) error {
-			_, err := fmt.Fprintln(w, cmp.Or(r.opts.Rotated[cli.BackupUser].Current, prepare.NewPassword("")))
+			_, err := fmt.Fprintln(w, login.Password)
 			return err
 		})
 	}
 	if err == nil {
 		r.opts.Backup.User = cli.BackupUser
 		r.opts.Backup.Password, err = cli.ReadSecret(r.p, file)
+	}
+	return err
+}
+
+// keepBackupAccount adds the account for backups with a password that only the cluster has.
+func (r *preparation) keepBackupAccount(ctx context.Context, login prepare.Login, isNew bool) error {
+	r.opts.Backup = login
+	if r.dry || r.storedBackup != nil && !isNew {
+		return nil
+	}
+	kept, err := r.opts.Cluster.KeepBackupPassword(ctx, password.Keep{Backup: password.Backup(login), DryRun: true})
+	if err == nil && !kept.Changes {
+		err = errors.New("the cluster cannot store the password of " + login.User + " during an upgrade, or with " +
+			"compare-suspects=timer: give --backup-password-file instead of --backups. No server was changed")
+	}
+	if isNew {
+		r.created = append(r.created, login)
 	}
 	return err
 }
@@ -58,7 +82,7 @@ func (r *preparation) keepInCluster(all password.Passwords, ownFile bool) {
 	}
 }
 
-// storeCreated stores the passwords of keepInCluster, so that another run continues with them.
+// storeCreated stores the new passwords that only the cluster has, so that another run continues with them.
 func (r *preparation) storeCreated(ctx context.Context) error {
 	for _, l := range r.created {
 		q := password.RotationStage{Stage: password.Create, User: l.User, Password: l.Password}

@@ -18,6 +18,7 @@ import (
 	"kingbus/internal/base/lookup"
 	"kingbus/internal/failover/mysqlctl"
 	"kingbus/internal/setup/prepare"
+	"kingbus/internal/setup/schedule"
 )
 
 func serverRotateCommand(p cli.Process) *cobra.Command {
@@ -31,8 +32,8 @@ Each server accepts both passwords until the nodes use the new one, so a failove
 any moment. The statements are not in the binlog, so no step waits for a replica. After an
 error or an interruption, run the command again, on any node.
 
-If the account for backups changes, the backup timer of this machine gets the new password. The
-command prints the line that gives it to the timers of the other machines.`,
+With --backups, the account for backups changes, too. The timers on machines with a node fetch the
+new password from the cluster. For other machines, give --backup-password-file instead.`,
 		Example: `  kingbus server rotate-password --user dba
   kingbus server rotate-password --user dba --account kingbus_admin --new-password-file new.pw --dry-run`,
 	}
@@ -40,6 +41,7 @@ command prints the line that gives it to the timers of the other machines.`,
 	flags := cmd.Flags()
 	flags.StringSliceVar(&o.Users, "account", nil, "`USER` to change; default: all with which the nodes log in")
 	file := flags.String("new-password-file", "", "`FILE` with the new password of one --account; default: random")
+	flags.BoolVar(&o.Backups, "backups", false, "also change "+o.Backup+", whose password the cluster stores")
 	backup := flags.String("backup-password-file", "", "also change "+o.Backup+", and write its password into `FILE`")
 	flags.BoolVar(&o.KeepOld, "keep-old", false, "leave the old passwords valid until the command runs again")
 	return planning(p, cmd, func(ctx context.Context, c *cli.Client, m prepare.Members) (*prepare.Plan, string, error) {
@@ -70,10 +72,13 @@ command prints the line that gives it to the timers of the other machines.`,
 			}
 			o.Files[o.Backup] = *backup
 		}
-		o.Members, o.Timer = m, localTimer()
+		o.Members, o.Timer = m, schedule.OwnPasswordFile()
 		plan, err := prepare.NewRotation(ctx, o)
 		if err != nil || !plan.RotatesBackup() {
 			return plan, rotatedText(o), err
+		}
+		if *backup == "" && *file == "" {
+			return plan, rotatedText(o) + "\nThe timers on machines with a node fetch it before their next backup.", nil
 		}
 		return plan, rotatedText(o) + otherTimers(ctx, o, managed, cmp.Or(*backup, o.Timer, *file)), nil
 	})
@@ -93,7 +98,8 @@ func otherTimers(ctx context.Context, o prepare.RotateOptions, managed []mysqlct
 	if file == "-" {
 		file = "FILE"
 	}
-	text := "\nThe backup timers of other machines need the new password. Run this for each machine that has one:"
+	text := "\nThe backup timers of other machines need the new password, unless they can fetch it from a node. " +
+		"Run this for each machine that has one:"
 	if o.Timer != "" {
 		text = "\nThe backup timer of this machine has the new password." + text
 	}
@@ -135,7 +141,7 @@ func (r *preparation) useRotated(ctx context.Context, c *cli.Client, ownFile boo
 	if err != nil && r.dry { // the token that only reads
 		return nil
 	}
-	r.opts.Rotated = all.Rotated
+	r.opts.Rotated, r.storedBackup, r.storePassword = all.Rotated, all.Backup, c.Cluster().AdvanceRotation
 	r.opts.Reads.Password = cmp.Or(all.Rotated[r.opts.Reads.User].Current, r.opts.Reads.Password)
 	own := &r.opts.Account
 	if now := all.Rotated[own.User].Current; now != "" && now != own.Password && (!ownFile || r.newPassword) {
@@ -145,7 +151,6 @@ func (r *preparation) useRotated(ctx context.Context, c *cli.Client, ownFile boo
 		}
 	}
 	if all.Encrypted {
-		r.storePassword = c.Cluster().AdvanceRotation
 		r.keepInCluster(all, ownFile)
 	}
 	return err

@@ -386,12 +386,23 @@ func sourceFailoverCommand(p cli.Process) *cobra.Command {
 	})
 }
 
+// writeDryRun begins with what would refuse or cancel the switchover, because people read only the first line.
 func writeDryRun(out io.Writer, sw roster.Switch) error {
-	text := cli.Printable(sw.To) + " can become the source; nothing was changed\n"
-	if sw.Error != "" {
-		text += "but: " + cli.Printable(sw.Error) + "\n"
+	var first, last string
+	for _, warning := range sw.Warnings {
+		if strings.HasPrefix(warning, roster.Conditional) {
+			first += cli.Printable(warning) + "\n"
+		} else {
+			last += "but: " + cli.Printable(warning) + "\n"
+		}
 	}
-	_, err := io.WriteString(out, text)
+	if first != "" {
+		first += "otherwise, "
+	}
+	if len(sw.Warnings) == 0 && sw.Error != "" {
+		last = "but: " + cli.Printable(sw.Error) + "\n"
+	}
+	_, err := io.WriteString(out, first+cli.Printable(sw.To)+" can become the source; nothing was changed\n"+last)
 	return err
 }
 

@@ -14,14 +14,15 @@ import (
 
 	"kingbus/cmd/kingbus/internal/binlogs"
 	"kingbus/cmd/kingbus/internal/cli"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/binlog"
 	"kingbus/internal/mysql/gtid"
-	"kingbus/internal/node"
 	"kingbus/internal/recovery/disaster"
 	"kingbus/internal/settings/account"
 	"kingbus/internal/settings/config"
 	"kingbus/internal/settings/follow"
+	"kingbus/internal/settings/notifying"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/internal/storage/archive/inspect"
@@ -33,7 +34,7 @@ func (r *recoverer) fromArchive(ctx context.Context, settings config.Archive) er
 	if err := disaster.CheckEmpty(r.dir); err != nil && !recovered {
 		return err
 	}
-	from, warning, err := node.OpenArchive(ctx, settings, nil)
+	from, warning, err := r.p.OpenArchive(ctx, settings, nil)
 	if err != nil {
 		return cli.WithCode(cli.ExitUsage, err)
 	}
@@ -123,6 +124,7 @@ func (r *recoverer) describe(ctx context.Context, from *archive.Archive, found d
 func (r *recoverer) begin(ctx context.Context, job *disaster.Recovery, found disaster.Archived,
 	report *RecoveredArchive) error {
 	m := r.machine
+	report.notifies = found.Settings.Values[formats.NotifyURLsKey] != nil
 	if m == nil {
 		return r.create(ctx, job, found, report)
 	}
@@ -208,6 +210,7 @@ type RecoveredArchive struct {
 	Machine *NewMachine `json:"machine,omitempty"`
 
 	given       disaster.Given // settings that the user has given instead
+	notifies    bool           // the settings have addresses for notifications
 	hasPassword bool           // the settings of the cluster have the password for the source
 }
 
@@ -398,6 +401,10 @@ func (r RecoveredArchive) sourceSteps() (steps []string) {
 
 // settingSteps returns what the operator has to set again if the archive has no settings.
 func (r RecoveredArchive) settingSteps() []string {
+	if r.notifies {
+		return []string{"The webhook and the heartbeat are paused. Unless this is a drill, resume them with `kingbus " +
+			notifying.ResumeCommand + "`."}
+	}
 	if r.Settings {
 		return nil
 	}

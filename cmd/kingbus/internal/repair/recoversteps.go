@@ -35,7 +35,8 @@ func (m *newMachine) changes(lost disaster.Site, serversLost bool) []string {
 	if len(clients) > 0 {
 		ca += ". The archive knows these clients, but not whether they verify: " + strings.Join(clients, ", ")
 	}
-	passwords := "The password of " + cli.BackupUser + " is not in the archive."
+	passwords := "The password of " + cli.BackupUser + " is in the archive only if the cluster has created or " +
+		"rotated it."
 	if user := m.cfg.Reads.User; user != "" {
 		passwords += " That of " + user + " is new, unless it was rotated."
 	}
@@ -169,7 +170,7 @@ func (s siteSteps) prepare(replicas []mysqlctl.Server, flags ...string) string {
 }
 
 func (s siteSteps) rebuildReplicas() {
-	const backup = "--backup-password-file backup.pw"
+	const backup = "--backups"
 	if s.maria { // its settings that block writes need a cluster that manages it
 		s.add("Prepare the source. DBA is your administrator", s.here, s.prepare(nil, backup))
 		s.add("Complete its settings", s.source.Host, "kingbus server install --restart")
@@ -196,11 +197,10 @@ func (s siteSteps) rebuildReplicas() {
 		if i == len(s.replicas) {
 			schedule += " --now"
 		}
-		if server.Host == s.here {
-			commands = append(commands, schedule+" --password-file backup.pw")
-		} else {
-			commands = append(commands, "ssh "+input.Shell(server.Host)+" "+schedule+" --password-file - < backup.pw")
+		if server.Host != s.here {
+			schedule = "ssh " + input.Shell(server.Host) + " " + schedule
 		}
+		commands = append(commands, schedule)
 	}
 	s.add("Schedule the nightly backup and the weekly comparison, and make a backup now", s.here, commands...)
 }

@@ -18,8 +18,8 @@ func TestScheduleStep(t *testing.T) {
 		add:      func(_, _ string, commands ...string) { got = commands },
 	}.rebuildReplicas()
 	if want := []string{
-		"kingbus backup schedule --compare --password-file backup.pw",
-		"ssh r1 kingbus backup schedule --compare --now --password-file - < backup.pw",
+		"kingbus backup schedule --compare",
+		"ssh r1 kingbus backup schedule --compare --now",
 	}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

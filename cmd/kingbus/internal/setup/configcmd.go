@@ -12,6 +12,7 @@ import (
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/node"
+	"kingbus/internal/node/archiving"
 	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/vfs"
 	"kingbus/internal/settings/config"
@@ -149,7 +150,7 @@ func checkConfig(ctx context.Context, p cli.Process, file string) (warnings []st
 			return nil, err
 		}
 	}
-	_, warning, err := node.OpenArchive(ctx, cfg.Archive, nil)
+	_, warning, err := archiving.FromSettings(ctx, cfg.Archive, nil)
 	if err != nil { // a node would start, and show this in its status
 		return nil, err
 	}

@@ -59,7 +59,7 @@ func (b *Binlog) open(ctx context.Context, cfg Config) (err error) {
 	if b.dir, err = tempdir.New(cfg.TempDir, dirPrefix); err != nil {
 		return fmt.Errorf("%w: set TMPDIR to a directory with room for two binlog files", err)
 	}
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"kingbus/internal/base/formats"
+	agekeys "kingbus/internal/base/keys"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive"
 )
@@ -41,6 +43,9 @@ var ErrNoKey = errors.New("the archive needs a key, so nothing is archived: run 
 	"`(umask 077; set -C; kingbus archive key > archive.key)`, give that file to each node as " +
 	"--archive-identity-file, and restart them. Or, to let everybody with access to the archive read all rows, run " +
 	"`kingbus config set archive-unencrypted=true`")
+
+var errMixedKeys = errors.New("the nodes have both post-quantum keys and older ones, for which the earlier release " +
+	"cannot encrypt together: run `kingbus upgrade finish` first, or give all nodes keys of one kind")
 
 // nextRecipients returns the public keys that follow the cluster's present ones. The arguments nodes
 // and all are from Uploader.nodes.
@@ -101,8 +106,12 @@ func (t *term) updateKeys(ctx context.Context) error {
 		if keys = nextRecipients(present, nodes, all); slices.Equal(keys, present) {
 			return nil, nil
 		}
-		if _, err := archive.ParseKeys(keys); err != nil {
+		to, err := archive.ParseKeys(keys)
+		if err != nil {
 			return nil, err
+		}
+		if agekeys.MixedKinds(to) && t.Stream.Status().Node.Format < formats.MixedKeys {
+			return nil, errMixedKeys
 		}
 		return map[string]json.RawMessage{RecipientsKey: meta.Encode(Recipients{t.Archive.Store.String(), keys})}, nil
 	})

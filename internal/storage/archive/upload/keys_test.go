@@ -7,8 +7,11 @@ import (
 
 	"filippo.io/age"
 
+	"kingbus/internal/base/formats"
 	"kingbus/internal/storage/archive"
 	"kingbus/internal/storage/archive/store"
+	"kingbus/internal/storage/stream"
+	"kingbus/test/kit/keytest"
 )
 
 func newKey(t *testing.T) *age.X25519Identity {
@@ -93,6 +96,30 @@ func TestRotation(t *testing.T) {
 	})
 }
 
+// TestBothKinds: after the loss of a private key, the nodes encrypt for it and for a post-quantum one.
+func TestBothKinds(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		s, in, former, next := newSource(t), newStore(t), newKey(t), keytest.New(t)
+		s.holds = true
+		s.leadOnce(withKeys(in, former))
+		both := withKeys(in, former)
+		both.Recipients, both.Identities = append(both.Recipients, next.Recipient()), append(both.Identities, next)
+		n := s.node("n1", both)
+		n.awaitStatus("the refusal", func(st Status) bool { return strings.Contains(st.Error, "upgrade finish") })
+		n.kill()
+		s.holds = false
+		if st := s.leadOnce(both); st.Error != "" || len(st.Keys) != 2 {
+			t.Errorf("with both kinds: %+v", st)
+		}
+		for _, key := range both.Identities {
+			reader := archive.New(archive.Config{Store: in, Identities: []age.Identity{key}})
+			if _, err := reader.Settings(t.Context()); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
 // TestKeysOfOlderRelease: the archive is encrypted, but the cluster has not recorded for whom.
 func TestKeysOfOlderRelease(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
@@ -138,4 +165,13 @@ func TestNextRecipients(t *testing.T) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
+}
+
+// held is a stream whose cluster holds its upgrade.
+type held struct{ Stream }
+
+func (h held) Status() stream.Status {
+	st := h.Stream.Status()
+	st.Node.Format = formats.MixedKeys - 1
+	return st
 }

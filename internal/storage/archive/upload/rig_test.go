@@ -43,12 +43,13 @@ func inBubble(t *testing.T, test func(t *testing.T)) {
 // source is a stream of one node with a source that writes into it.
 type source struct {
 	*stream.Stream
-	t    *testing.T
-	feed *streamtest.Feed
-	w    binlogtest.Writer
-	want map[string][]byte // contents of the files
-	name string            // of the current one
-	as   *recovered        // nil: with its own identity
+	t     *testing.T
+	feed  *streamtest.Feed
+	w     binlogtest.Writer
+	want  map[string][]byte // contents of the files
+	name  string            // of the current one
+	as    *recovered        // nil: with its own identity
+	holds bool              // the data format of 0.10.0
 
 	commitsWait, left atomic.Bool
 }
@@ -192,6 +193,9 @@ func (s *source) node(name string, c archive.Config) *node {
 	var as Stream = s.Stream
 	if s.as != nil {
 		as = s.as
+	}
+	if s.holds {
+		as = held{as}
 	}
 	u := New(Config{
 		Archive: archive.New(c), Stream: as, Node: name, Lag: 40 * time.Millisecond,

@@ -98,7 +98,7 @@ func archived(s meta.Settings) map[string]json.RawMessage {
 	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool {
 		return strings.HasPrefix(key, formats.RewindFilePrefix) || key == formats.NotifiedKey ||
 			key == formats.SeenBackupsKey || key == formats.HeardKey ||
-			key == formats.CompareLoginKey || key == formats.SettlingKey ||
+			key == formats.CompareLoginKey || key == formats.SettlingKey || key == formats.MaintenanceKey ||
 			key == formats.LateKey || key == formats.LateReadKey // the state has these two
 	})
 	return values

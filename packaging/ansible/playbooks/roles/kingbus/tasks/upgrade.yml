@@ -5,6 +5,12 @@
 - name: Wait for a quiet moment
   ansible.builtin.import_tasks: idle.yml
 
+- name: Begin the maintenance
+  ansible.builtin.command: timeout {{ kingbus_wait_seconds }} kingbus maintenance
+  when: kb_is_node and kb_status.cluster.format >= 13
+  changed_when: true
+
+# This remains for a server without a node, and for a cluster that holds an earlier data format.
 - name: Move the source away
   when: kb_is_server
   delegate_to: "{{ kb_ask }}"
@@ -68,6 +74,11 @@
   delay: 3
   when: kb_is_server
   changed_when: false
+
+- name: End the maintenance
+  ansible.builtin.command: timeout {{ kingbus_wait_seconds }} kingbus maintenance --end
+  when: kb_is_node and kb_status.cluster.format >= 13
+  changed_when: true
 
 - name: Wait for the goals again
   ansible.builtin.import_tasks: goals.yml
