@@ -212,7 +212,9 @@ func (s *site) archived() []inspect.File {
 // exposure returns the finding about logged passwords, or nil.
 func (s *site) exposure() *health.Finding {
 	s.Helper()
-	s.node.Await("it follows the source", func(st api.Status) bool { return st.Source.Connected })
+	s.node.Await("a leader that follows the source", func(st api.Status) bool {
+		return st.Source.Connected || st.Source.LeaderSemiSync != nil // a stall can cause an election
+	})
 	report, err := api.OpCheck.Call(s.Context(), s.node.API())
 	s.must(err)
 	if i := slices.IndexFunc(report.Warnings, func(f health.Finding) bool { return f.ID == finding }); i >= 0 {
