@@ -61,12 +61,15 @@ func withNode(in config.Input) config.Input {
 
 // adoptBucketLogin gives this process the variables with which a node reaches its bucket, if address is that bucket.
 // The library for S3 reads them from there. Two logins must not mix, so any variable of AWS in the shell hides all of
-// those in the file.
+// those in the file. The exceptions are two switches that often stand in a profile, and name no login and no address.
 func adoptBucketLogin(settings, address string) error {
 	if !strings.HasPrefix(address, "s3:") || !archivesTo(settings, address) {
 		return nil
 	}
-	ofAWS := func(variable string) bool { return strings.HasPrefix(variable, "AWS_") }
+	ofAWS := func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return strings.HasPrefix(name, "AWS_") && name != "AWS_EC2_METADATA_DISABLED" && name != "AWS_PAGER"
+	}
 	hasLogin := slices.ContainsFunc(os.Environ(), ofAWS)
 	lacks := func(name string) bool {
 		_, has := os.LookupEnv(name)

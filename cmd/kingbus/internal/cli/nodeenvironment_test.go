@@ -28,6 +28,7 @@ func TestNodeEnvironment(t *testing.T) {
 		{"KINGBUS_ARCHIVE=" + bucket, "", "/token /own.key hush"},
 		{"KINGBUS_ARCHIVE_IDENTITY_FILE=/copy.key", "", "/token /copy.key hush"},
 		{"", "AWS_ACCESS_KEY_ID", "/token /own.key "},
+		{"", "AWS_EC2_METADATA_DISABLED", "/token /own.key hush"},
 		{"KINGBUS_ARCHIVE=s3://other/kingbus?region=r", "", "  "},
 		{"KINGBUS_ADMIN=https://other:8307", "", "  "},
 	} {
