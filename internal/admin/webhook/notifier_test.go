@@ -39,9 +39,9 @@ func TestGolden(t *testing.T) {
 	at, v := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), View{ID: 42}
 	v.Node, v.Source = "k3", "db2"
 	got, err := json.MarshalIndent(newMessage(v, []Item{
-		{event, warning, "failover_done", []string{"db2", "db1"}, at},
-		{began, critical, "slot_lost", []string{"`@all <!here>\n[a](http://b) ~c *d* &"}, at},
-		{ended, critical, "writes_blocked", nil, at},
+		{event, warning, "failover_done", []string{"db2", "db1"}, nil, at},
+		{began, critical, "slot_lost", []string{"`@all <!here>\n[a](http://b) ~c *d* &"}, nil, at},
+		{ended, critical, "writes_blocked", nil, nil, at},
 	}, 1), "", "  ")
 	got = append(got, '\n')
 	if *update {
