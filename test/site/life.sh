@@ -2,8 +2,8 @@
 #
 #	test/site/site.sh in SITE source test/site/life.sh all|interrupted|replica|way-back|month|STEP…
 
-steps=(set_up_with_mistakes run_again refuse_difference patch_machines reinstall_package reboot_source stop_all
-	stop_without_node lose_source replace_machine run_again lose_all run_again)
+steps=(set_up_with_mistakes run_again refuse_difference patch_machines patch_night reinstall_package reboot_source
+	stop_all stop_without_node lose_source replace_machine run_again lose_all run_again)
 
 . "$repository/test/site/ledger.sh"
 . "$repository/test/site/past.sh"
@@ -143,6 +143,19 @@ patch_machines() {
 	publish_update
 	play patch -e kingbus_reboot=always
 	for name in db1 r1; do prints '*+1' on $name dpkg-query --show "$server-server"; done
+}
+
+# patch_night runs the loop of docs/restart.md in two orders. A healthy night only sends information.
+patch_night() {
+	local order name
+	for order in 'db1 r1 k3' 'k3 r1 db1'; do
+		for name in $order; do
+			run "$name" 'kingbus maintenance && apt-get update && apt-get -y upgrade && shutdown -r +1'
+		done
+		run r1 'kingbus maintenance --wait'
+	done
+	await_protection
+	! grep -E 'WARNING|CRITICAL' notifications || fail "the patch night has raised an alarm"
 }
 
 reinstall_package() {
