@@ -24,6 +24,13 @@ import (
 	"kingbus/test/kit/wait"
 )
 
+// startEncrypting starts the node of a source that encrypts its data.
+func (s *site) startEncrypting() {
+	s.encrypts = true
+	s.startNode()
+	s.awaitArchive()
+}
+
 // TestMariaTraits backs up a replica with a backlog. The servers have encryption, plugins from their options, a
 // mild password policy, remote tables and disabled events.
 func TestMariaTraits(t *testing.T) {
@@ -40,9 +47,7 @@ func TestMariaTraits(t *testing.T) {
 			"--innodb-encrypt-tables=ON", "--innodb-encrypt-log", "--default-time-zone=+08:00",
 			"--skip-character-set-client-handshake")
 	})
-	s.encrypts = true
-	s.startNode()
-	s.awaitArchive()
+	s.startEncrypting()
 	far := fmt.Sprintf("(n INT) ENGINE = FEDERATED CONNECTION = 'mysql://dba:%s@%s/d/near'", rig.Password,
 		s.source.Addr())
 	const event = " ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 1 DAY "
