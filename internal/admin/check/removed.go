@@ -29,8 +29,8 @@ type RemovedNode struct {
 	Secrets []SecretKind
 }
 
-// Finding names the secrets in a safe order. Whoever has the peer secret or a token can read the new passwords from the
-// cluster, and whoever has the archive's key can read them there. So the passwords come after those.
+// Finding lists the secrets in the order in which the operator must rotate them. The passwords come late, because an
+// attacker could read new ones from the cluster with the peer secret or a token, and from the archive with its key.
 func (n RemovedNode) Finding() health.Finding {
 	var names []string
 	for _, s := range []struct {
@@ -47,8 +47,8 @@ func (n RemovedNode) Finding() health.Finding {
 	}
 	return health.Finding{
 		ID: "removed_node", Name: n.Name,
-		Text: "the disk of the removed node " + n.Name + " has secrets that are still valid, so whoever gets it can " +
-			"read new rows: " + strings.Join(names, ", "),
+		Text: "anyone with the disk of the removed node " + n.Name + " can read new rows, because these secrets on " +
+			"it are still valid: " + strings.Join(names, ", "),
 		Next: "rotate them in this order, as docs/security.md#after-the-removal-of-a-node describes. If that disk is " +
 			"wiped, or stays in this cluster, run `kingbus node remove " + input.Shell(n.Name) + " --wiped` instead",
 	}
