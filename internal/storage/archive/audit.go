@@ -129,29 +129,32 @@ func (a *Archive) auditOnce(ctx context.Context, ordered bool) (r Audit, err err
 	if r.NoState != nil && !errors.Is(r.NoState, ErrNoState) && !isDamaged(r.NoState) {
 		return r, r.NoState
 	}
-	if err := a.auditHistories(ctx, &r); err != nil {
+	copies, err := a.auditHistories(ctx, &r)
+	if err != nil {
 		return r, err
 	}
 	a.mu.Lock()
-	l := listing{a.current(), a.damaged, slices.Clone(a.parts), a.generation, seen, a.minimum.Load() > 0, a.Unread()}
+	l := listing{
+		a.current(), a.damaged, slices.Clone(a.parts), a.generation, seen, a.minimum.Load() > 0, a.Unread(), copies,
+	}
 	a.mu.Unlock()
 	return r, r.compare(l)
 }
 
 // auditHistories checks the copy of the state in histories/. That copy replaces a state that is
-// missing, or that was copied before the newest history began.
-func (a *Archive) auditHistories(ctx context.Context, r *Audit) error {
+// missing, or that was copied before the newest history began. It returns the names of all copies.
+func (a *Archive) auditHistories(ctx context.Context, r *Audit) ([]string, error) {
 	kept := r.State.Copy
 	if r.NoState == nil && kept == "" && a.minimum.Load() == 0 {
-		return nil
+		return nil, nil
 	}
 	names, err := a.states(ctx, historiesFolder, math.MaxInt)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	known, err := r.State.Histories()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	next := historyPrefix(r.State.Generation, known.Current()+1)
 	replaces := len(names) > 0 && names[len(names)-1] >= next
@@ -159,7 +162,7 @@ func (a *Archive) auditHistories(ctx context.Context, r *Audit) error {
 		kept = names[len(names)-1]
 	}
 	if kept == "" {
-		return nil
+		return names, nil
 	}
 	var copied State
 	switch err := a.readJSON(ctx, kept, maxDescription, &copied); {
@@ -168,11 +171,11 @@ func (a *Archive) auditHistories(ctx context.Context, r *Audit) error {
 	case isDamaged(err):
 		r.lack(LacksOther, "histories", "%v", err)
 	case err != nil:
-		return err
+		return nil, err
 	case replaces:
 		r.State, r.State.Oldest = copied, "" // retention has gone on since
 	}
-	return nil
+	return names, nil
 }
 
 // sizes has the size of each object in a listing. Hashes stand for the names, which would need much memory.

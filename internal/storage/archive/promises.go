@@ -15,10 +15,11 @@ type listing struct {
 	files      []File
 	damaged    []Damage
 	parts      []part
-	generation int    // the newest one of the files
-	sizes      *sizes // of the objects in binlog/
-	minimum    bool   // the archive has a minimum format
-	unread     bool   // it may have older files
+	generation int      // the newest one of the files
+	sizes      *sizes   // of the objects in binlog/
+	minimum    bool     // the archive has a minimum format
+	unread     bool     // it may have older files
+	copies     []string // the objects in histories/
 }
 
 // errStateLost replaces ErrNoState if other objects show that the archive had a state.
@@ -148,7 +149,7 @@ func (r *Audit) compareHistories(l listing, known history.List) {
 		}
 		from, _ := numberOf(before.Name) // the names were checked
 		to, _ := numberOf(f.Name)
-		unknown := to-from >= leap && known.Of(before.Name) == known.Of(f.Name)
+		unknown := to-from >= leap && known.Of(before.Name) == known.Of(f.Name) && !r.isLate(l, f, known)
 		if f.History > 0 {
 			unknown = f.History > known.Current() && f.History != before.History
 		}
@@ -158,6 +159,14 @@ func (r *Audit) compareHistories(l listing, known history.List) {
 			return
 		}
 	}
+}
+
+// isLate reports whether a replaced cluster has stored a file during the recovery, in a history that is known. The
+// new cluster removes the state that covered that file. But a history would have left its copy in histories/.
+func (r *Audit) isLate(l listing, f *File, known history.List) bool {
+	from, to := historyPrefix(f.Generation, known.Current()+1), historyPrefix(f.Generation+1, 0)
+	return r.NoState == nil && l.minimum && f.Generation < r.State.Generation &&
+		!slices.ContainsFunc(l.copies, func(name string) bool { return from <= name && name < to })
 }
 
 func (l listing) isDamaged(file string) bool {
