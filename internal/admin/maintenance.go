@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/maintenance"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/raftlog/cluster"
 )
 
 // Removals is a removal.Book.
@@ -61,7 +63,16 @@ func (s *Server) maintenanceOf(c api.Cluster) (m roster.Maintenance) {
 	return m
 }
 
-func (s *Server) getMaintenance(*http.Request) (api.Maintained, error) {
+// getMaintenance reports none only if a majority confirms that, because a node that is cut off misses new ones.
+func (s *Server) getMaintenance(r *http.Request) (api.Maintained, error) {
+	if s.maintenanceOf(s.cfg.Status().Cluster).Node == "" && s.cfg.CatchUp != nil {
+		ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+		defer cancel()
+		if s.cfg.CatchUp(ctx) != nil {
+			return api.Maintained{}, fmt.Errorf("it is unknown whether a machine is in maintenance: %w",
+				cluster.ErrNoLeader)
+		}
+	}
 	if m := s.maintenanceOf(s.cfg.Status().Cluster); m.Node != "" {
 		return api.Maintained{Machine: &m}, nil
 	}
