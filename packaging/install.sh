@@ -46,7 +46,7 @@ install)
 	# For several nodes on one machine. Each has settings, variables and a data directory of its own.
 	sed -e 's#^Description=kingbus#& %i#' -e 's#/etc/kingbus/kingbus.yaml#/etc/kingbus/%i.yaml#' \
 		-e 's#/etc/kingbus/environment#/etc/kingbus/%i.environment#' -e 's#^StateDirectory=kingbus#&-%i#' \
-		"$unit.service" >"$unit@.service"
+		-e 's#^RuntimeDirectory=kingbus#&-%i#' "$unit.service" >"$unit@.service"
 	for kind in service timer; do
 		sed "s#/usr/#$PREFIX/#" packaging/kingbus-backup.$kind >"$unit-backup.$kind"
 	done

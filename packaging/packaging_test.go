@@ -108,6 +108,7 @@ func TestInstall(t *testing.T) {
 		"\nExecStart=/opt/kb/bin/kingbus serve --config /etc/kingbus/%i.yaml\n",
 		"\nDocumentation=file:/opt/kb/share/doc/kingbus/README.md\n", "\nStateDirectory=kingbus-%i\n",
 		"\nEnvironmentFile=-/etc/kingbus/%i.environment\n", "\nCPUWeight=1000\n", "\nSlice=system.slice\n",
+		"\nRuntimeDirectory=kingbus-%i\n",
 	} {
 		if !strings.Contains(string(unit), want) {
 			t.Errorf("kingbus@.service has no line%s", want)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -24,9 +25,13 @@ import (
 // newMaintenance returns the part that makes this machine safe to restart.
 func (n *Node) newMaintenance(commands *switchover.Commands) *maintenance.Keeper {
 	boot := inspection.Boot() + os.Getenv("BOOT_ID") // from our unit, because only that one changes with a container
+	var marker string
+	if dirs := filepath.SplitList(os.Getenv("RUNTIME_DIRECTORY")); len(dirs) > 0 {
+		marker = filepath.Join(dirs[0], "maintenance")
+	}
 	return maintenance.New(maintenance.Config{
 		Name: n.cfg.Peers.Name, Log: n.log.With("part", "maintenance"), Fleet: n.servers, Group: n.stream.Cluster(),
-		Boot: boot, InPod: os.Getenv("KUBERNETES_SERVICE_HOST") != "",
+		Boot: boot, Marker: marker, InPod: os.Getenv("KUBERNETES_SERVICE_HOST") != "",
 		MoveAway: commands.MoveAway, Announce: n.watcher.Announce,
 		Note: func(ctx context.Context, what string) {
 			n.journal.Note(ctx, journal.Event{Kind: journal.SettingChanged, What: what})

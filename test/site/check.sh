@@ -2,14 +2,14 @@
 # Runs the life of a small site with bin/kingbus and the Ansible collection: `make machines-check`. It prints
 # the commands, pauses and notifications of each step, and judges no duration.
 #
-#	test/site/check.sh [distribution|address|SERVER|month-SERVER|interrupted|replica|upgrade-SERVER]…
+#	test/site/check.sh [distribution|address|SERVER|month-SERVER|night-SERVER|interrupted|replica|upgrade-SERVER]…
 #
-# SERVER is mariadb or mysql. The first four are the default, with both servers.
+# SERVER is mariadb or mysql. The first five are the default, with both servers.
 # An upgrade starts from 0.10.0.
 # With KEEP=1, a failed site stays up for site.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-[ $# -gt 0 ] || set -- distribution address mariadb mysql month-mariadb month-mysql
+[ $# -gt 0 ] || set -- distribution address mariadb mysql month-mariadb month-mysql night-mariadb night-mysql
 command -v ansible-playbook >/dev/null || { echo 'site: install ansible-core' >&2; exit 1; }
 
 name=check-$$ work=$(mktemp -d) version=$(bin/kingbus --version | cut -d ' ' -f 2)
@@ -39,9 +39,9 @@ for part; do
 	elif [[ $part == @(interrupted|replica) ]]; then
 		site up mariadb "$work/kingbus.deb"
 		site in source test/site/life.sh "$part"
-	elif [[ $part == month-* ]]; then
-		site up "${part#month-}" "$work/kingbus.deb"
-		site in source test/site/life.sh month
+	elif [[ $part == @(month|night)-* ]]; then
+		site up "${part#*-}" "$work/kingbus.deb"
+		site in source test/site/life.sh "${part%-*}"
 	elif [[ $part == upgrade-* ]]; then
 		build_old
 		site up "${part#upgrade-}" "$work/kingbus.deb"

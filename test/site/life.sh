@@ -1,8 +1,8 @@
 # For check.sh: what a small team does with docs/ansible.md, while its application writes. To run single steps:
 #
-#	test/site/site.sh in SITE source test/site/life.sh all|interrupted|replica|way-back|month|STEP…
+#	test/site/site.sh in SITE source test/site/life.sh all|interrupted|replica|way-back|month|night|STEP…
 
-steps=(set_up_with_mistakes run_again refuse_difference patch_machines patch_night reinstall_package reboot_source
+steps=(set_up_with_mistakes run_again refuse_difference patch_machines reinstall_package reboot_source
 	stop_all stop_without_node lose_source replace_machine run_again lose_all run_again)
 
 . "$repository/test/site/ledger.sh"
@@ -10,6 +10,7 @@ steps=(set_up_with_mistakes run_again refuse_difference patch_machines patch_nig
 . "$repository/test/site/interrupt.sh"
 . "$repository/test/site/upgrade.sh"
 . "$repository/test/site/month.sh"
+. "$repository/test/site/night.sh"
 mkdir -p /mnt/operator
 cd /mnt/operator
 
@@ -145,19 +146,6 @@ patch_machines() {
 	for name in db1 r1; do prints '*+1' on $name dpkg-query --show "$server-server"; done
 }
 
-# patch_night runs the loop of docs/restart.md in two orders. A healthy night only sends information.
-patch_night() {
-	local order name
-	for order in 'db1 r1 k3' 'k3 r1 db1'; do
-		for name in $order; do
-			run "$name" 'kingbus maintenance && apt-get update && apt-get -y upgrade && shutdown -r +1'
-		done
-		run r1 'kingbus maintenance --wait'
-	done
-	await_protection
-	! grep -E 'WARNING|CRITICAL' notifications || fail "the patch night has raised an alarm"
-}
-
 reinstall_package() {
 	local old
 	old=$(source_host)
@@ -265,6 +253,7 @@ recover_source() {
 [ "$1" != replica ] || set -- set_up_with_replica run_again reinstall_package
 [ "$1" != way-back ] || set -- "${upgrade_steps[@]}"
 [ "$1" != month ] || set -- "${month_steps[@]}"
+[ "$1" != night ] || set -- "${night_steps[@]}"
 [ -e $ledger ] || begin
 for step; do
 	say "${step//_/ }"

@@ -13,12 +13,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
 	"sync"
 	"time"
 
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/lookup"
+	"kingbus/internal/base/machine"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/fleet"
 	"kingbus/internal/failover/mysqlctl"
@@ -84,6 +86,9 @@ type Config struct {
 	Boot string
 	// InPod means that Kubernetes decides when this node stops.
 	InPod bool
+	// Marker is a file that exists during the maintenance, and keeps the backup timer of the machine from starting. It
+	// is "" without systemd.
+	Marker string
 	// MoveAway is switchover.Commands.MoveAway.
 	MoveAway func(context.Context, mysqlctl.Server) (to string, err error)
 	// Announce tells the next leader the cause of a transfer.
@@ -96,6 +101,8 @@ type Config struct {
 type Keeper struct {
 	cfg Config
 	mu  sync.Mutex // one step at a time
+	// marking keeps an old look at the record from undoing a newer one.
+	marking sync.Mutex
 }
 
 // New returns a Keeper.
@@ -116,10 +123,30 @@ func (k *Keeper) Step(ctx context.Context, q Request) (Progress, error) {
 		return p, fmt.Errorf("no majority of the nodes responds: %w. Start the missing nodes. If they do not return, "+
 			"see docs/outage/majority-lost.md", err)
 	}
+	var err error
 	if q.End {
-		return p, k.end(ctx, &p)
+		err = k.end(ctx, &p)
+	} else {
+		err = k.begin(ctx, q, &p)
 	}
-	return p, k.begin(ctx, q, &p)
+	return p, errors.Join(err, k.mark())
+}
+
+// mark creates or removes Config.Marker, as the record says.
+func (k *Keeper) mark() (err error) {
+	k.marking.Lock()
+	defer k.marking.Unlock()
+	switch {
+	case k.cfg.Marker == "":
+	case k.cfg.Fleet.Now().Maintenance().Node == k.cfg.Name:
+		err = os.WriteFile(k.cfg.Marker, nil, 0o600)
+	default:
+		err = machine.Remove(k.cfg.Marker)
+	}
+	if err != nil {
+		return fmt.Errorf("tell the backup timer of this machine about the maintenance: %w", err)
+	}
+	return nil
 }
 
 // look returns the site as soon as unmet returns "" for it, or after catchUpTime.
@@ -319,6 +346,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case k.isOrphan(m):
 			_ = k.replace(ctx, m, roster.Maintenance{}) // the next look tries again
 		}
+		_ = k.mark() // the next look tries again, and Step reports the error
 	}
 	return nil
 }

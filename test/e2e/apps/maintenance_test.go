@@ -2,6 +2,8 @@ package apps
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"kingbus/test/kit/mysqltest"
 	"kingbus/test/kit/need"
 	"kingbus/test/kit/rig"
+	"kingbus/test/kit/wait"
 )
 
 // TestMaintenance patches two machines that ask at the same time, while an application writes. Then it loses the third.
@@ -40,6 +43,12 @@ func TestMaintenance(t *testing.T) {
 
 func patchBoth(t *testing.T, s *apptest.Site) {
 	n1, n2 := s.Nodes["n1"], s.Nodes["n2"]
+	runtime := t.TempDir()
+	holdsBackups := func() error {
+		_, err := os.Stat(filepath.Join(runtime, "maintenance"))
+		return err
+	}
+	n1.Env = append(n1.Env, "RUNTIME_DIRECTORY="+runtime)
 	n1.Insist("node", "transfer", "n1")
 	rig.Wants(t, n1.Insist("maintenance"), "db2 is the source now", "is the leader now", "n1 is safe to restart")
 	second := make(chan string, 1)
@@ -63,7 +72,11 @@ func patchBoth(t *testing.T, s *apptest.Site) {
 		t.Fatalf("the restart of the services has let the next machine begin: %s", out)
 	default:
 	}
+	wait.For(t, "the file for the backup timer", holdsBackups)
 	n1.Insist("maintenance", "--end")
+	if holdsBackups() == nil {
+		t.Error("the backup timer stays off after the maintenance")
+	}
 	rig.Wants(t, <-second, "waiting for the end of the maintenance of n1", "db1 is the source now", "<nil>")
 	restart(n2, s.Replica)
 	n2.Insist("maintenance", "--end")
@@ -89,5 +102,9 @@ func loseThird(t *testing.T, s *apptest.Site) {
 	n2.Insist("node", "remove", "n3", "--wiped")
 	if out := findings(); strings.Contains(out, "[removed_node]") || strings.Contains(out, "[maintenance]") {
 		t.Errorf("after the removal:\n%s", out)
+	}
+	s.Nodes["n1"].Kill()
+	if out, err := n2.Run("maintenance", "--wait"); err == nil || !strings.Contains(out, "it is unknown whether") {
+		t.Errorf("a node without a majority: %v: %s", err, out)
 	}
 }

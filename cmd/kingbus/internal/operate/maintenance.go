@@ -2,10 +2,7 @@ package operate
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"strings"
 	"time"
 
@@ -16,7 +13,6 @@ import (
 	"kingbus/internal/base/machine"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/maintenance"
-	"kingbus/internal/setup/schedule"
 )
 
 const maintenanceHelp = `Make this machine safe to restart, and return when it is. Run the command as root before you
@@ -29,9 +25,6 @@ and the leader away. It refuses if a restart would stop the majority of the node
 During the maintenance, neither role returns to this machine, except by a failover or an election,
 and its timer begins no backup. Its absence raises no alert until --limit. The maintenance ends
 when the machine has rebooted and caught up. If you restart only services, end it with --end.`
-
-// maintenanceFile keeps kingbus-backup.service from starting. A reboot removes it.
-const maintenanceFile = "/run/kingbus-maintenance"
 
 // maintainer runs `kingbus maintenance`.
 type maintainer struct {
@@ -106,11 +99,11 @@ func (m *maintainer) awaitNone(ctx context.Context) error {
 
 // run repeats the request until it is done.
 func (m *maintainer) run(ctx context.Context, q maintenance.Request) (done maintenance.Progress, err error) {
-	here := m.c.Local.Admin.URL == ""
 	for err == nil && !done.Done {
-		if here && !q.End && backupRuns(ctx) {
-			done = maintenance.Progress{Waits: "the end of the backup on this machine"}
-		} else if done, err = api.OpMaintain.Call(ctx, m.c.Client, q); err != nil {
+		if err := m.awaitBackup(ctx, q); err != nil {
+			return done, err
+		}
+		if done, err = api.OpMaintain.Call(ctx, m.c.Client, q); err != nil {
 			return done, err
 		}
 		var reasons []cli.Reason
@@ -125,29 +118,24 @@ func (m *maintainer) run(ctx context.Context, q maintenance.Request) (done maint
 			err = m.waitFor(ctx, done.Waits)
 		}
 	}
-	if err == nil && here {
-		m.holdBackups(!q.End)
+	if err != nil {
+		return done, err
 	}
-	return done, err
+	return done, m.awaitBackup(ctx, q) // it may have begun during the last request
+}
+
+// awaitBackup waits for the timer of the machine, if this command runs there.
+func (m *maintainer) awaitBackup(ctx context.Context, q maintenance.Request) (err error) {
+	for err == nil && m.c.Local.Admin.URL == "" && !q.End && backupRuns(ctx) {
+		err = m.waitFor(ctx, "the end of the backup on this machine")
+	}
+	return err
 }
 
 // backupRuns reports whether the timer of this machine is making or testing a backup.
 func backupRuns(ctx context.Context) bool {
 	state, err := machine.Systemctl(ctx, "show", "--property=ActiveState", "kingbus-backup.service")
 	return err == nil && strings.Contains(state, "=activating") // without systemd, there is no timer
-}
-
-func (m *maintainer) holdBackups(hold bool) {
-	if _, err := os.Stat(schedule.SettingsFile); errors.Is(err, fs.ErrNotExist) {
-		return
-	}
-	err := machine.Remove(maintenanceFile)
-	if hold {
-		err = os.WriteFile(maintenanceFile, nil, 0o644)
-	}
-	if err != nil {
-		fmt.Fprintf(m.p.Warnings(), "warning: the backup timer was not told: %v. Run the command as root\n", err)
-	}
 }
 
 func maintenanceText(done maintenance.Progress, ended bool) (text string) {
