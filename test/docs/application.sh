@@ -56,7 +56,7 @@ before_page() {
 	production.md | production.md:set-up) before_production ;;
 	stages.md:the-four-stages) before_stages ;;
 	disaster-recovery.md:*) before_disaster "${1#*:}" ;;
-	*) [ "$site" != production ] || before_outage "$1" ;;
+	*) [[ $site != @(production|bucket) ]] || before_outage "$1" ;;
 	esac
 }
 
@@ -78,7 +78,7 @@ after_page() {
 	large-databases.md) after_snapshots ;;
 	disaster-recovery.md:all-servers-*) after_drill ;;
 	disaster-recovery.md:*) after_disaster ;;
-	*) [ "$site" != production ] || after_outage ;;
+	*) [[ $site != @(production|bucket) ]] || after_outage ;;
 	esac
 }
 

@@ -7,7 +7,7 @@
 #
 # DOCS_CHECK_LOG=FILE also writes the whole output to a file. DOCS_CHECK_PAGES='production.md undo.md'
 # runs only these pages. Most pages need what the pages before them have created. PAGE.md:ANCHOR is one
-# section of a page, and production.md@mariadb is that page with MariaDB.
+# section of a page, and production.md@mariadb is that page with MariaDB. PAGE.md@bucket has its archive in S3.
 # DOCS_CHECK_SITES='production stages' runs only the pages of these sites: see server_of.
 # DOCS_CHECK_SECONDS=600 gives each block more time on a busy machine.
 #
@@ -15,15 +15,15 @@
 # on a bridge without other connections. Its root is an overlay on a shared Debian. dpkg installs
 # the real package of kingbus. The MySQL 9.7 servers and clients are real, too, from the cache of
 # test/kit/mysqltest. c1 has a clone of this repository in ~/kingbus. production.md runs on new
-# hosts with MySQL 8.4, and on others with MariaDB 11.8.
+# hosts with MySQL 8.4, on others with MariaDB 11.8, and once more with MySQL and a bucket that needs keys.
 # The runbooks and the pages of the part "Operate" run on those with MySQL, and need only that
 # page. stages.md gets new hosts for the other pages about backups, and for disaster recovery. The loss of
 # all machines has its own hosts for each server, which production.md sets up first. So has large-databases.md,
 # which needs loop devices, and a kernel with btrfs.
 # Four programs are replaced:
 #
-#   systemctl    runs ExecStart as the user of the unit, and restarts it as Restart says. It runs no
-#                ExecStop, and fires no timer. Of all dependencies, it knows only that of the comparison
+#   systemctl    runs ExecStart with the unit's User and EnvironmentFile, and restarts it as Restart says. It runs
+#                no ExecStop, and fires no timer. Of all dependencies, it knows only that of the comparison
 #   journalctl   shows the output of the service
 #   scp          copies into or from the root of another host
 #   ssh          runs a command in the namespaces of another host
@@ -49,6 +49,7 @@ fail() { printf 'docs-check: %s\n' "$*" >&2; exit 1; }
 wants() { [[ $(pages_of tasks) == *"$1"* ]]; }
 . packaging/debian.sh
 . test/docs/application.sh
+. test/docs/bucket.sh
 . test/docs/cdc.sh
 . test/docs/disaster.sh
 . test/docs/kubernetes.sh
@@ -78,6 +79,7 @@ pages="install.md:run-in-a-container kubernetes.md install.md:debian-package ins
 	production.md find-source.md:ask-with-a-load-balancer monitoring.md restart.md failover.md:automatic-failover
 	upgrade.md:upgrade-kingbus add-machine.md:replace-only-a-node outage/source-lost.md undo.md outage/wrong-delete.md
 	restore.md backup.md outage/majority-lost.md outage/commits-hang.md
+	production.md@bucket outage/wrong-delete.md@bucket backup.md@bucket
 	production.md@mariadb disaster-recovery.md:from-a-dump-of-mariadb
 	disaster-recovery.md:all-servers-are-lost-too disaster-recovery.md:all-servers-are-lost-too@mariadb
 	large-databases.md"
@@ -85,7 +87,7 @@ pages=${DOCS_CHECK_PAGES:-$(echo $pages)}
 
 # A site is a set of hosts with one kind of server.
 declare -A server_of=([tasks]=mysql-9.7 [stages]=mysql-8.4 [production]=mysql-8.4 [mariadb]=mariadb-11.8
-	[disaster]=mysql-8.4 [disaster-mariadb]=mariadb-11.8 [snapshots]=mysql-8.4)
+	[bucket]=mysql-8.4 [disaster]=mysql-8.4 [disaster-mariadb]=mariadb-11.8 [snapshots]=mysql-8.4)
 
 # site_of PAGE prints the site on which it runs.
 site_of() {
@@ -93,6 +95,7 @@ site_of() {
 	*:all-servers-are-lost-too) echo disaster ;;
 	*:all-servers-are-lost-too@mariadb) echo disaster-mariadb ;;
 	*[@-]mariadb) echo mariadb ;;
+	*@bucket) echo bucket ;;
 	production.md | monitoring.md | restart.md | undo.md | restore.md | backup.md | outage/*) echo production ;;
 	*:ask-with-a-load-balancer | *:automatic-failover | *:upgrade-kingbus | add-machine.md:*) echo production ;;
 	*:the-four-stages | disaster-recovery.md:* | *:backups-of-encrypted-tablespaces) echo stages ;;
@@ -138,7 +141,8 @@ if [ "${1:-}" != inside ]; then
 		test/cdc/build.sh bin/cdc
 		modules
 	fi
-	for site in tasks stages production mariadb disaster disaster-mariadb snapshots; do
+	[ -z "$(pages_of bucket)" ] || fetch_versitygw
+	for site in tasks stages production bucket mariadb disaster disaster-mariadb snapshots; do
 		[ -n "$(pages_of $site)" ] || continue
 		fetch_server "${server_of[$site]}"
 		# The first process of the new PID namespace: with it, everything that was started ends.
@@ -155,16 +159,18 @@ tools=$PWD/bin/cdc
 case $site in
 tasks) hosts="db1:1 k1:11 k2:12 k3:13 r1:21 r2:22 r3:23 c1:31" archive_hosts="k1 k2 k3 r3" ;;
 stages) hosts="db1:1 k1:11 k2:12 k3:13 r1:21 r3:23 b1:41" archive_hosts="db1 k1 k2 k3 r3 b1" ;;
+bucket) hosts="db1:1 r1:21 k3:13 r3:23 c1:31 s3:51" archive_hosts='' ;;
 *) hosts="db1:1 r1:21 k3:13 r3:23 c1:31" archive_hosts="db1 r1 k3 r3" ;;
 esac
 names() { for h in $hosts; do echo "${h%:*}"; done; }
 
-# on HOST COMMAND…: runs a command there, as root after a login.
+# on HOST COMMAND…: runs a command there, as root after a login. No host has a cloud's metadata service.
 on() {
 	local host=$1
 	shift
 	ip netns exec "$host" unshare --uts sh -c 'hostname "$1" && shift && exec "$@"' sh "$host" \
-		chroot "/mnt/$host" env --chdir=/root -i HOME=/root TERM=dumb LANG=C.UTF-8 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "$@"
+		chroot "/mnt/$host" env --chdir=/root -i HOME=/root TERM=dumb LANG=C.UTF-8 AWS_EC2_METADATA_DISABLED=true \
+		PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "$@"
 }
 
 # put HOST FILE [MODE]: writes the standard input into a file there.
@@ -176,6 +182,7 @@ systemctl() {
 # What the pages need of systemd.
 verb='' unit='' now='' properties='' units=()
 mkdir -p /run/units
+unset AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY # a service must not inherit the login of the caller
 for arg; do
 	case $arg in
 	--now) now=--now ;;
@@ -200,11 +207,18 @@ done
 value() { sed -n "s/%i/$instance/g; s/^$1=//p" "$file" | tail -1; }
 pid() { cat "$state.pid" 2>/dev/null; }
 active() { [ -e "$state.pid" ]; }
+environment() {
+	local settings
+	settings=$(value EnvironmentFile)
+	set -a
+	[[ -z $settings || $settings == -* && ! -e ${settings#-} ]] || . "${settings#-}"
+	set +a
+}
 supervise() {
 	while :; do
 		user=$(value User) folder=$(value StateDirectory)
 		[ -z "$folder" ] || install -d -o "$user" -g "$user" -m "$(value StateDirectoryMode)" "/var/lib/$folder"
-		(umask "$(value UMask)" && exec env MYSQLD_PARENT_PID=$$ setpriv --reuid "$user" --regid "$user" --init-groups --no-new-privs $(value ExecStart)) &
+		(environment; umask "$(value UMask)" && exec env MYSQLD_PARENT_PID=$$ setpriv --reuid "$user" --regid "$user" --init-groups --no-new-privs $(value ExecStart)) &
 		child=$!
 		echo "$child" >"$state.pid"
 		wait "$child"
@@ -220,10 +234,9 @@ supervise() {
 oneshot() (
 	[ -n "$(value ExecStart)" ] || exit 0
 	groups=$(sed -n 's/^SupplementaryGroups=/,/p' "/etc/systemd/system/$unit.service.d"/*.conf 2>/dev/null)
-	settings=$(value EnvironmentFile) input=$(value StandardInput) mask=$(value UMask)
+	input=$(value StandardInput) mask=$(value UMask)
 	input=${input#file:}
-	set -a
-	[[ $settings == -* && ! -e ${settings#-} ]] || . "${settings#-}"
+	environment
 	umask "${mask:-022}"
 	cd /
 	sed -n 's/^ExecStart=//p' "$file" | while read -r command; do
@@ -341,6 +354,7 @@ world() {
 	case $site in
 	tasks) tasks_world ;;
 	stages) stages_world ;;
+	bucket) bucket_world ;;
 	disaster*) disaster_world ;;
 	snapshots) snapshots_world ;;
 	*) production_world ;;

@@ -45,6 +45,7 @@ before_production() {
 	echo db1:3306 >/mnt/application.runs
 	# As the first lines of the drills say.
 	sed -Ei "/^## Test a failover/,\$ { /systemctl|--start/s/ mysql/ ${server%-*}/g }" /mnt/pages/docs/production.md
+	[ "$site" != bucket ] || use_bucket
 	pay &
 	application=$!
 }
@@ -93,4 +94,5 @@ after_drills() {
 	[ -z "$(ask r1 "$payments" | uniq -d)" ] || fail "$page: r1 has commits twice"
 	[ "$(ask r1 "$payments")" = "$(ask r3 "$payments")" ] || fail "$page: the restored server differs from the new source"
 	say "the new source and the restored server have all $(wc -l <$ledger) confirmed commits"
+	[ "$site" != bucket ] || check_bucket
 }
