@@ -41,8 +41,7 @@ func (n *Node) newMaintenance(commands *switchover.Commands) *maintenance.Keeper
 
 // removals returns the record of the secrets that removed nodes had.
 func (n *Node) removals() removal.Book {
-	leads := func() bool { return n.stream.Cluster().Leading() != nil }
-	return removal.Book{Settings: n.stream, Leads: leads, Secrets: n.secrets}
+	return removal.Book{Settings: n.stream, Members: n.stream.Cluster().Members, Secrets: n.secrets}
 }
 
 // secrets returns those of this node that give access to rows.

@@ -1,5 +1,5 @@
 // Package removal remembers which secrets a removed node had, because its disk can still open the cluster, the archive
-// and the servers. The settings get only a hash of each secret. The finding ends when no such hash fits any more.
+// and the servers. The settings get only a hash of each secret. The finding ends when no such hash fits at any node.
 package removal
 
 import (
@@ -15,6 +15,7 @@ import (
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/formats"
 	"kingbus/internal/base/notify"
+	"kingbus/internal/raftlog/cluster"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -24,6 +25,8 @@ type record map[string]removed
 type removed struct {
 	ID     uint64                        `json:"id,string"`
 	Hashes map[check.SecretKind][]string `json:"hashes"`
+	// Valid has the kinds that still fit at each member, because some secrets are in the files of each node.
+	Valid map[string][]check.SecretKind `json:"valid,omitempty"`
 }
 
 func recordIn(now meta.Settings) (r record) {
@@ -36,8 +39,8 @@ func recordIn(now meta.Settings) (r record) {
 // Book keeps the record in the settings of the cluster.
 type Book struct {
 	Settings meta.Keeper
-	Leads    func() bool
-	// Secrets returns those that are valid now. All nodes have the same ones.
+	Members  func() []cluster.MemberStatus
+	// Secrets returns those that are valid at this node now.
 	Secrets func() map[check.SecretKind][]string
 }
 
@@ -54,42 +57,74 @@ func (b Book) hashes() map[check.SecretKind][]string {
 	return all
 }
 
-// Note records that a node has the present secrets. It forgets the nodes whose secrets have all changed.
+// Note records that a node has the present secrets.
 func (b Book) Note(ctx context.Context, node string, id uint64) error {
 	present := b.hashes()
-	return b.change(ctx, func(r record) {
-		maps.DeleteFunc(r, func(_ string, n removed) bool { return len(valid(n.Hashes, present)) == 0 })
-		r[node] = removed{id, present}
-	})
+	return b.change(ctx, func(r record) { r[node] = removed{ID: id, Hashes: present} })
 }
 
 // Run keeps the record up to date until ctx ends. It returns nil.
 func (b Book) Run(ctx context.Context) error {
 	for notify.Pause(ctx, notify.Next(5*time.Second)) {
-		if b.Leads() && len(recordIn(b.Settings.Settings())) > 0 {
-			present := b.hashes()
-			_ = b.change(meta.Automatic(ctx), func(r record) { r.learn(present) }) // the next round tries again
+		if len(recordIn(b.Settings.Settings())) > 0 {
+			present, members := b.hashes(), b.Members()
+			// The next round tries again.
+			_ = b.change(meta.Automatic(ctx), func(r record) { r.update(present, members) })
 		}
 	}
 	return nil
 }
 
+// update records which secrets still fit at this node. The leader also forgets the nodes whose secrets have all changed.
+func (r record) update(present map[check.SecretKind][]string, members []cluster.MemberStatus) {
+	i := slices.IndexFunc(members, func(m cluster.MemberStatus) bool { return m.Self })
+	if i < 0 {
+		return
+	}
+	self := members[i]
+	for name, n := range r {
+		if n.Valid == nil {
+			n.Valid = map[string][]check.SecretKind{}
+		}
+		n.Valid[self.Name] = valid(n.Hashes, present)
+		if self.Leader { // nodes with different addresses for notifications would overwrite each other without end
+			n.learn(present, members)
+			n.Valid[self.Name] = valid(n.Hashes, present)
+		}
+		r[name] = n
+		if self.Leader && len(n.exposed(members)) == 0 {
+			delete(r, name)
+		}
+	}
+}
+
 // learn adds the secrets that a removed node can read from the cluster or the archive. So a password counts as changed
 // only if the node had lost that access before.
-func (r record) learn(present map[check.SecretKind][]string) {
+func (n removed) learn(present map[check.SecretKind][]string, members []cluster.MemberStatus) {
 	opens := func(k check.SecretKind) bool {
 		return k == check.PeerSecret || k == check.Tokens || k == check.ArchiveKey
 	}
-	for _, n := range r {
-		if !slices.ContainsFunc(valid(n.Hashes, present), opens) {
-			continue
-		}
-		for _, kind := range []check.SecretKind{check.Passwords, check.Notifications} {
-			if len(present[kind]) > 0 {
-				n.Hashes[kind] = present[kind]
-			}
+	if !slices.ContainsFunc(n.exposed(members), opens) {
+		return
+	}
+	for _, kind := range []check.SecretKind{check.Passwords, check.Notifications} {
+		if len(present[kind]) > 0 {
+			n.Hashes[kind] = present[kind]
 		}
 	}
+}
+
+// exposed returns the kinds that fit at some member. At one that has not reported yet, all may fit.
+func (n removed) exposed(members []cluster.MemberStatus) (kinds []check.SecretKind) {
+	for _, m := range members {
+		at, reported := n.Valid[m.Name]
+		if !reported {
+			at = slices.Collect(maps.Keys(n.Hashes))
+		}
+		kinds = append(kinds, at...)
+	}
+	slices.Sort(kinds)
+	return slices.Compact(kinds)
 }
 
 // Forget ends the finding about a node whose disk is wiped.
@@ -118,6 +153,7 @@ func valid(had, present map[check.SecretKind][]string) (kinds []check.SecretKind
 			kinds = append(kinds, kind)
 		}
 	}
+	slices.Sort(kinds)
 	return kinds
 }
 
@@ -127,10 +163,10 @@ func (b Book) Exposed() (all []check.RemovedNode) {
 	if len(r) == 0 { // the usual case reads no file
 		return nil
 	}
-	present := b.hashes()
-	r.learn(present)
+	members := b.Members()
+	r.update(b.hashes(), members)
 	for _, name := range slices.Sorted(maps.Keys(r)) {
-		if kinds := valid(r[name].Hashes, present); len(kinds) > 0 {
+		if kinds := r[name].exposed(members); len(kinds) > 0 {
 			all = append(all, check.RemovedNode{Name: name, ID: r[name].ID, Secrets: kinds})
 		}
 	}

@@ -1,12 +1,14 @@
 package removal
 
 import (
-	"maps"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"kingbus/internal/admin/check"
 	"kingbus/internal/base/formats"
+	"kingbus/internal/raftlog/cluster"
 	"kingbus/test/kit/formattest"
 )
 
@@ -14,17 +16,37 @@ func TestRecord(t *testing.T) {
 	formattest.Check[record](t, formats.Setting, formats.RemovedNodesKey)
 }
 
-// TestOrder: passwords that were rotated while the removed node could still read them stay exposed.
+// TestOrder: a secret stays exposed while any node has it. So do passwords that were rotated while the removed node
+// could still read them.
 func TestOrder(t *testing.T) {
-	for steps, exposed := range map[string]bool{"tokens passwords": false, "passwords tokens": true} {
-		present := map[check.SecretKind][]string{check.Tokens: {"old"}, check.Passwords: {"old"}}
-		r := record{"k3": {Hashes: maps.Clone(present)}}
-		for kind := range strings.FieldsSeq(steps) {
-			present[check.SecretKind(kind)] = []string{"new"}
-			r.learn(present)
+	for steps, want := range map[string]string{
+		"db1 r1 passwords": "[]",
+		"passwords db1 r1": "[passwords]",
+		"db1 passwords r1": "[passwords]",
+		"db1":              "[passwords tokens]",
+		"r1":               "[passwords tokens]",
+	} {
+		names, secrets := []string{"db1", "r1"}, map[string]string{"db1": "old", "r1": "old", "passwords": "old"}
+		at := func(self string) (_ map[check.SecretKind][]string, members []cluster.MemberStatus) {
+			for _, name := range names {
+				m := cluster.MemberStatus{Self: name == self, Leader: name == "db1"}
+				m.Name = name
+				members = append(members, m)
+			}
+			return map[check.SecretKind][]string{
+				check.Tokens: {secrets[self]}, check.Passwords: {secrets["passwords"]},
+			}, members
 		}
-		if got := valid(r["k3"].Hashes, present); (len(got) > 0) != exposed {
-			t.Errorf("after %s, these are valid: %v", steps, got)
+		had, members := at("db1")
+		r := record{"k3": {Hashes: had}}
+		for rotated := range strings.FieldsSeq(steps) {
+			secrets[rotated] = "new"
+			for _, name := range slices.Concat(names, names) {
+				r.update(at(name))
+			}
+		}
+		if got := fmt.Sprint(r["k3"].exposed(members)); got != want || (len(r) == 0) != (want == "[]") {
+			t.Errorf("after %s, these are valid: %s, in %d records", steps, got, len(r))
 		}
 	}
 }
