@@ -32,15 +32,18 @@ func (s *Server) testNotifications(ctx context.Context, _ *http.Request, _ api.N
 	return api.Notified{Accepted: accepted}, "send a test notification", err
 }
 
-func (s *Server) setNotifications(ctx context.Context, _ *http.Request, c notifying.Change) (string, error) {
+func (s *Server) setNotifications(
+	ctx context.Context, _ *http.Request, c notifying.Change,
+) (r api.Overridden, what string, err error) {
 	if s.cfg.Notifier == nil {
-		return "", fail(api.CodeConflict, "this node sends no notifications")
+		return r, "", fail(api.CodeConflict, "this node sends no notifications")
 	}
 	if err := c.Check(); err != nil {
-		return "", &failure{code: api.CodeBadRequest, err: err}
+		return r, "", &failure{code: api.CodeBadRequest, err: err}
 	}
 	if format := s.snapshot().Cluster.Format; format < formats.NotifyURLs {
-		return "", meta.TooEarly("an address for notifications in the cluster", formats.NotifyURLs, format)
+		return r, "", meta.TooEarly("an address for notifications in the cluster", formats.NotifyURLs, format)
 	}
-	return "set the addresses for notifications", s.cfg.Notifier.Set(ctx, c)
+	r.Own, err = s.cfg.Notifier.Set(ctx, c)
+	return r, "set the addresses for notifications", err
 }

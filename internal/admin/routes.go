@@ -70,7 +70,7 @@ func (s *Server) sourceRoutes() []route {
 		s.serveAction(api.OpLeaveSource, s.leaveSource),
 		serveLines(s, api.OpBeginHistory, s.newHistory),
 		serveExchange(s, api.OpBeginEmergency, s.beginEmergency),
-		serveChange(s, api.OpSetNotifications, s.setNotifications),
+		serveExchange(s, api.OpSetNotifications, s.setNotifications),
 		serveExchange(s, api.OpTestNotifications, s.testNotifications),
 	}
 }

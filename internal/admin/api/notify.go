@@ -13,6 +13,13 @@ type Notified struct {
 }
 
 // OpSetNotifications changes the addresses that all nodes share.
-var OpSetNotifications = change[notifying.Change]("POST /api/v1/notifications", "setNotifications", MayChange,
+var OpSetNotifications = exchange[notifying.Change, Overridden]("POST /api/v1/notifications", "setNotifications",
+	MayChange,
 	"Store the secret addresses of the webhook and the heartbeat in the cluster, or resume them after a recovery",
 	takes("addresses for notifications"))
+
+// Overridden is the result of a change of those addresses.
+type Overridden struct {
+	// Own has the settings for which this node keeps using an address of its own.
+	Own []string `json:"own,omitempty"`
+}

@@ -289,11 +289,22 @@ func (n *Notifier) try(ctx context.Context, t *target, body []byte) bool {
 func (t *target) rest()       { t.failed, t.due, t.delay = nil, time.Time{}, 0 }
 func (t *target) isSet() bool { return !t.address.IsZero() || t.invalid != nil }
 
-// Set changes the addresses of the cluster.
-func (n *Notifier) Set(ctx context.Context, c notifying.Change) error {
-	return meta.Decide(ctx, n.cfg.Settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
+// Set changes the addresses of the cluster. It returns the keys of those for which this node keeps another address.
+func (n *Notifier) Set(ctx context.Context, c notifying.Change) (own []string, _ error) {
+	err := meta.Decide(ctx, n.cfg.Settings, func(now meta.Settings) (map[string]json.RawMessage, error) {
 		return c.Apply(now), nil
 	})
+	if err != nil {
+		return nil, err
+	}
+	for key, given := range map[string]*string{config.NotifyURL: c.Webhook, config.HeartbeatURL: c.Heartbeat} {
+		shared, _ := notifying.Address(n.cfg.Settings.Settings(), key) // after an error, it is zero
+		if used, err := n.cfg.Address(key); given != nil && (err != nil || used.Reveal() != shared.Reveal()) {
+			own = append(own, key)
+		}
+	}
+	slices.Sort(own)
+	return own, nil
 }
 
 // Test sends one request to each address, and returns the keys of the settings whose receivers have accepted it.

@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/settings/config"
+	"kingbus/internal/settings/notifying"
 	"kingbus/internal/storage/archive/backups"
 	"kingbus/test/kit/formattest"
 	"kingbus/test/kit/need"
@@ -227,6 +228,18 @@ func TestNodeWithoutAddresses(t *testing.T) {
 			}
 		}
 		w.expect(long, "event test", "began heartbeat_fails n1", "began notify_fails n1")
+	})
+}
+
+func TestOwnAddressWins(t *testing.T) {
+	run(t, func(w *world) {
+		w.nodes[1].cfg.Address = func(key string) (config.Secret, error) { return notifying.Address(w.settings, key) }
+		for i, want := range [][]string{{config.NotifyURL}, nil} {
+			own, err := w.nodes[i].Set(w.t.Context(), notifying.Change{Webhook: new("http://127.0.0.1/new")})
+			if err != nil || !slices.Equal(own, want) {
+				t.Errorf("node %d keeps %v: %v", i, own, err)
+			}
+		}
 	})
 }
 

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"strings"
 
@@ -24,7 +25,7 @@ func notifySetCommand(p cli.Process) *cobra.Command {
 		Use: "set", Short: "Give all nodes the address of the webhook or of the heartbeat", Args: cobra.NoArgs,
 		Long: `Store the URL of the webhook or of the heartbeat in the cluster. No node needs a restart, and no
 command shows the URLs again. An empty file removes one. A node with its own notify-url or
-heartbeat-url keeps using that.
+heartbeat-url keeps using that. If this node has one, the command says so, and fails.
 
 After a recovery from the archive, both are paused, so that a drill does not call the monitor of
 the real site. --resume ends that pause. A new URL without --resume discards the paused ones.`,
@@ -53,8 +54,14 @@ the real site. --resume ends that pause. A new URL without --resume discards the
 		if err := change.Check(); err != nil {
 			return cli.WithCode(cli.ExitUsage, err)
 		}
-		if err := api.OpSetNotifications.Call(ctx, c.Client, change); err != nil {
+		r, err := api.OpSetNotifications.Call(ctx, c.Client, change)
+		if err != nil {
 			return err
+		}
+		if len(r.Own) > 0 {
+			return fmt.Errorf("the cluster has the change, but this node keeps using its own %s. Remove that from "+
+				"the settings file and from /etc/kingbus/environment of each node, and restart the nodes one at a time",
+				cli.Printable(strings.Join(r.Own, " and ")))
 		}
 		return out.Done("the cluster has the change. Try it with `kingbus notify test`")
 	})
