@@ -180,6 +180,7 @@ func (r *rotation) check(ctx context.Context, all password.Passwords) error {
 	case user == r.Backup && r.Files[user] == "" && r.Password == "" && (all.Backup == nil || all.Backup.User != user):
 		return fmt.Errorf("the cluster does not store the password of %s: give --backup-password-file instead of "+
 			"--backups", user)
+	case user == r.Backup && r.Backups: // all of them get it from a node
 	case user == r.Backup:
 		r.warn("give the new password of %s to each other machine or job that creates backups", user)
 	case !slices.Contains(all.Users, user):
