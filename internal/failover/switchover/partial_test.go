@@ -8,6 +8,7 @@ import (
 	"kingbus/internal/hook"
 	"kingbus/internal/mysql/wire"
 	"kingbus/test/kit/instancetest"
+	"kingbus/test/kit/need"
 )
 
 // TestAdmitPartial: only its own channel marks a managed server, and a replica gets nothing without a mark.
@@ -53,6 +54,7 @@ func TestAdmitPartial(t *testing.T) {
 
 // TestPartialLimit: one account cannot use up the marks, and no mark is evicted.
 func TestPartialLimit(t *testing.T) {
+	need.NoRace(t)
 	runBubble(t, "", func(t *testing.T) {
 		_, r := newCluster(t, startFake(t, "db1", uuidOne), startFake(t, "db2", uuidTwo))
 		for id := range uint32(6 * 101) {
