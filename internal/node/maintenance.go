@@ -25,13 +25,13 @@ import (
 // newMaintenance returns the part that makes this machine safe to restart.
 func (n *Node) newMaintenance(commands *switchover.Commands) *maintenance.Keeper {
 	boot := inspection.Boot() + os.Getenv("BOOT_ID") // from our unit, because only that one changes with a container
-	var marker string
+	var marker, backup string
 	if dirs := filepath.SplitList(os.Getenv("RUNTIME_DIRECTORY")); len(dirs) > 0 {
-		marker = filepath.Join(dirs[0], "maintenance")
+		marker, backup = filepath.Join(dirs[0], "maintenance"), filepath.Join(filepath.Dir(dirs[0]), "kingbus-backup")
 	}
 	return maintenance.New(maintenance.Config{
 		Name: n.cfg.Peers.Name, Log: n.log.With("part", "maintenance"), Fleet: n.servers, Group: n.stream.Cluster(),
-		Boot: boot, Marker: marker, InPod: os.Getenv("KUBERNETES_SERVICE_HOST") != "",
+		Boot: boot, Marker: marker, Backup: backup, InPod: os.Getenv("KUBERNETES_SERVICE_HOST") != "",
 		MoveAway: commands.MoveAway, Announce: n.watcher.Announce,
 		Note: func(ctx context.Context, what string) {
 			n.journal.Note(ctx, journal.Event{Kind: journal.SettingChanged, What: what})

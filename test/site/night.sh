@@ -30,7 +30,8 @@ patch_in_each_order() {
 	done
 }
 
-none_in_maintenance() { on k3 kingbus maintenance --wait; }
+# k3 may be the last one. Unlike `on`, ssh does not hold up its reboot.
+none_in_maintenance() { ssh k3 kingbus maintenance --wait </dev/null; }
 
 # If two loops meet on a machine, one of them can lose the lock of apt, or its connection. The other one goes on.
 patch_twice() {
@@ -47,10 +48,16 @@ patch_twice() {
 	is_quiet
 }
 
-# The timer must rest even while the node is down, and work again after the maintenance.
+# A maintenance waits for a backup. Then the timer must rest, even while the node is down, and work again afterwards.
 hold_backups() {
-	run r1 'kingbus maintenance; systemctl stop kingbus; systemctl start kingbus-backup'
+	run r1 'systemctl start --no-block kingbus-backup'
+	await on r1 test -d /run/kingbus-backup
+	run r1 'kingbus maintenance'
+	prints inactive property r1 kingbus-backup ActiveState
+	prints '*no backup was made*' on r1 sh -c '! kingbus backup schedule --now'
+	run r1 'systemctl stop kingbus; systemctl start kingbus-backup kingbus-compare'
 	prints no property r1 kingbus-backup ConditionResult
+	prints no property r1 kingbus-compare ConditionResult
 	run r1 'systemctl start kingbus'
 	await on r1 kingbus health --ready
 	run r1 'kingbus maintenance --end; systemctl start kingbus-backup'

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"slices"
@@ -38,6 +39,8 @@ const (
 	// catchUpTime is how far a node or a replica may be behind, and still count as caught up.
 	catchUpTime = 5 * time.Second
 	lookEvery   = time.Second
+	// electionTime is how long a request waits for a majority.
+	electionTime = 15 * time.Second
 )
 
 // Request asks for the maintenance of the machine of the node that gets it. Repeat it until Progress.Done.
@@ -86,9 +89,9 @@ type Config struct {
 	Boot string
 	// InPod means that Kubernetes decides when this node stops.
 	InPod bool
-	// Marker is a file that exists during the maintenance, and keeps the backup timer of the machine from starting. It
-	// is "" without systemd.
-	Marker string
+	// Marker is a file that exists during the maintenance, and keeps the backup timer of the machine from starting.
+	// Backup is a directory that exists while that timer makes or tests a backup. Both are "" without systemd.
+	Marker, Backup string
 	// MoveAway is switchover.Commands.MoveAway.
 	MoveAway func(context.Context, mysqlctl.Server) (to string, err error)
 	// Announce tells the next leader the cause of a transfer.
@@ -119,7 +122,9 @@ func (k *Keeper) Step(ctx context.Context, q Request) (Progress, error) {
 	if format := k.cfg.Group.Format(); format < formats.Maintenance {
 		return p, meta.TooEarly("a maintenance", formats.Maintenance, format)
 	}
-	if err := k.cfg.Fleet.Stream.CatchUp(ctx); err != nil {
+	limited, cancel := context.WithTimeout(ctx, electionTime)
+	defer cancel()
+	if err := k.cfg.Fleet.Stream.CatchUp(limited); err != nil {
 		return p, fmt.Errorf("no majority of the nodes responds: %w. Start the missing nodes. If they do not return, "+
 			"see docs/outage/majority-lost.md", err)
 	}
@@ -157,10 +162,11 @@ func (k *Keeper) look(ctx context.Context, own []string, unmet func(site) string
 		s.unmanaged = lookup.IsOwn(ctx, f.Stream.Status().Source.Host)
 	}
 	for late := time.Now().Add(catchUpTime); ; {
+		before := k.busy(ctx, nil) // if a switch ends during the listing, that shows the former roles
 		if s.servers, err = f.List(ctx); err != nil {
 			return s, err
 		}
-		s.members, s.present, s.busy = k.cfg.Group.Members(), f.Now().Maintenance(), k.busy(ctx, own)
+		s.members, s.present, s.busy = k.cfg.Group.Members(), f.Now().Maintenance(), cmp.Or(before, k.busy(ctx, own))
 		if unmet(s) == "" || time.Now().After(late) || !notify.Pause(ctx, lookEvery/2) {
 			return s, ctx.Err()
 		}
@@ -195,6 +201,14 @@ func (k *Keeper) busy(ctx context.Context, own []string) string {
 	return ""
 }
 
+// runningBackup returns the work of this machine's timer, or "".
+func (k *Keeper) runningBackup() string {
+	if _, err := os.Stat(k.cfg.Backup); errors.Is(err, fs.ErrNotExist) {
+		return ""
+	}
+	return "the end of the backup on this machine"
+}
+
 // ownServers returns the names of the servers of this machine.
 func (k *Keeper) ownServers(ctx context.Context, named []string) ([]string, error) {
 	for _, name := range named {
@@ -214,6 +228,9 @@ func (k *Keeper) begin(ctx context.Context, q Request, p *Progress) error {
 	own, err := k.ownServers(ctx, q.Servers)
 	if err != nil {
 		return err
+	}
+	if p.Waits = k.runningBackup(); p.Waits != "" {
+		return nil
 	}
 	source, _ := k.cfg.Fleet.LastSource()
 	stays := source.Unguarded != "" || k.cfg.Fleet.Host.Variables().Failover == variable.FailoverFollow
@@ -242,7 +259,8 @@ func (k *Keeper) begin(ctx context.Context, q Request, p *Progress) error {
 	} else if err != nil {
 		return err
 	}
-	if p.Waits = k.awaitWitnesses(ctx, s); p.Waits == "" {
+	err = k.mark() // from now on, no backup begins
+	if p.Waits = cmp.Or(k.awaitWitnesses(ctx, s), k.runningBackup()); p.Waits == "" && err == nil {
 		err = k.moveRoles(ctx, s, source, p)
 	}
 	if p.Waits != "" || err != nil {

@@ -165,6 +165,9 @@ func (s site) refusals() (all []Refusal) {
 
 // unfinished returns what this machine still has to do after its maintenance, or "".
 func (s site) unfinished() string {
+	if s.busy != "" { // a failover may be taking the role of its server
+		return s.busy
+	}
 	for _, l := range s.servers {
 		switch {
 		case !slices.Contains(s.present.Servers, l.Name):

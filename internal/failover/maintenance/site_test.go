@@ -148,4 +148,9 @@ func TestUnfinished(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
+	s := healthy(t, "db1", "db1 r1 k3")
+	s.present.Servers, s.busy = s.own, "the end of the failover"
+	if got := s.unfinished(); got != s.busy {
+		t.Errorf("during a failover: got %q", got)
+	}
 }

@@ -210,5 +210,12 @@ func (p *Plan) BackUpNow(ctx context.Context) (journal string, _ error) {
 		log, _ := exec.CommandContext(ctx, "journalctl", "-u", "kingbus-backup", "-n", "12", "-o", "cat").Output()
 		return string(log), fmt.Errorf("the files are in place, but the backup or its test has failed: %w", err)
 	}
+	switch state, err := p.on.Systemctl(ctx, "show", "--property=ConditionResult", backupService); {
+	case err != nil:
+		return "", fmt.Errorf("the files are in place, but it is unknown whether the job has run: %w", err)
+	case strings.Contains(state, "ConditionResult=no"):
+		return "", errors.New("the files are in place, but no backup was made, because this machine is in " +
+			"maintenance. Repeat the command after the reboot, or after `kingbus maintenance --end`")
+	}
 	return "", nil
 }

@@ -3,14 +3,12 @@ package operate
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"kingbus/cmd/kingbus/internal/cli"
 	"kingbus/internal/admin/api"
-	"kingbus/internal/base/machine"
 	"kingbus/internal/base/notify"
 	"kingbus/internal/failover/maintenance"
 )
@@ -100,9 +98,6 @@ func (m *maintainer) awaitNone(ctx context.Context) error {
 // run repeats the request until it is done.
 func (m *maintainer) run(ctx context.Context, q maintenance.Request) (done maintenance.Progress, err error) {
 	for err == nil && !done.Done {
-		if err := m.awaitBackup(ctx, q); err != nil {
-			return done, err
-		}
 		if done, err = api.OpMaintain.Call(ctx, m.c.Client, q); err != nil {
 			return done, err
 		}
@@ -118,24 +113,7 @@ func (m *maintainer) run(ctx context.Context, q maintenance.Request) (done maint
 			err = m.waitFor(ctx, done.Waits)
 		}
 	}
-	if err != nil {
-		return done, err
-	}
-	return done, m.awaitBackup(ctx, q) // it may have begun during the last request
-}
-
-// awaitBackup waits for the timer of the machine, if this command runs there.
-func (m *maintainer) awaitBackup(ctx context.Context, q maintenance.Request) (err error) {
-	for err == nil && m.c.Local.Admin.URL == "" && !q.End && backupRuns(ctx) {
-		err = m.waitFor(ctx, "the end of the backup on this machine")
-	}
-	return err
-}
-
-// backupRuns reports whether the timer of this machine is making or testing a backup.
-func backupRuns(ctx context.Context) bool {
-	state, err := machine.Systemctl(ctx, "show", "--property=ActiveState", "kingbus-backup.service")
-	return err == nil && strings.Contains(state, "=activating") // without systemd, there is no timer
+	return done, err
 }
 
 func maintenanceText(done maintenance.Progress, ended bool) (text string) {
