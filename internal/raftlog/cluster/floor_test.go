@@ -198,6 +198,7 @@ func TestFloorOlderBehind(t *testing.T) {
 // TestFloorHistories: the nodes of a held group lose power and change their release at random. The group commits
 // whenever it has an older voter, and the end of the hold loses nothing, even if the power fails meanwhile.
 func TestFloorHistories(t *testing.T) {
+	need.RaceInSoak(t)
 	first := seed.Of(t)
 	for history := range need.More[uint64](t, 8, 200) {
 		bubble.Run(t, fmt.Sprint(history), func(t *testing.T) {
