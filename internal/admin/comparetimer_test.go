@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"kingbus/internal/admin/check"
+	"kingbus/internal/base/formats"
 	"kingbus/internal/failover/roster"
+	"kingbus/internal/raftlog/meta"
 )
 
 // TestCompareTimer: a run that fails, and runs that cease, are among the findings that the webhook gets.
@@ -68,4 +70,10 @@ func TestCompareTimer(t *testing.T) {
 	run("db1", "", 9*day)
 	post("accepted-findings", `{"id": "compare_overdue"}`)
 	has("after the acceptance")
+	must(c.store.Update(t.Context(), func(*roster.Roster) (roster.Change, error) {
+		m := roster.Maintenance{Node: "db1", Until: time.Now().Add(time.Hour)}
+		return roster.Change{formats.MaintenanceKey: meta.Encode(m)}, nil
+	}))
+	run("r1", "unexpected EOF", 0)
+	has("after a run that a maintenance has interrupted")
 }

@@ -42,16 +42,19 @@ func (t compareTimer) patience() time.Duration {
 	return time.Duration(t.Every)*time.Second + compareGrace
 }
 
-// RecordCompareRun stores the outcome of a run. A good run on another machine hides no new failure.
+// RecordCompareRun stores the outcome of a run. A good run on another machine hides no new failure. A maintenance
+// interrupts runs on all machines, so such a run only leaves the comparison due.
 func (s *Store) RecordCompareRun(ctx context.Context, run CompareRun, at time.Time) error {
 	return s.Update(ctx, func(now *Roster) (Change, error) {
 		t := now.compareTimer
 		if t.Every = run.Every; run.Error == "" || t.Done.IsZero() {
 			t.Done = at
 		}
-		if run.Error = Clip(run.Error); run.Error != "" {
+		switch run.Error = Clip(run.Error); {
+		case run.Error != "" && now.Maintenance().Quiet() > 0:
+		case run.Error != "":
 			t.Failure, t.Failed = run, at
-		} else if run.Machine == t.Failure.Machine || at.Sub(t.Failed) > t.patience() {
+		case run.Machine == t.Failure.Machine || at.Sub(t.Failed) > t.patience():
 			t.Failure, t.Failed = CompareRun{}, time.Time{}
 		}
 		return Change{formats.CompareTimerKey: meta.Encode(t)}, nil
