@@ -186,7 +186,7 @@ unset AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY # a service must not inherit the l
 for arg; do
 	case $arg in
 	--now) now=--now ;;
-	--property=*,*) properties=1 ;;
+	--property=*,* | --property=ConditionResult) properties=1 ;;
 	-* | MainPID) ;;
 	*'*'*) for file in /run/units/${arg%.service}.pid; do [ ! -e "$file" ] || units+=("$(basename "$file" .pid)"); done ;;
 	*) if [ -z "$verb" ]; then verb=$arg; else units+=("${arg%.service}"); fi ;;
@@ -250,7 +250,7 @@ show() {
 	! active && [ ! -e "$state.waiting" ] || run=active
 	[ ! -e "$state.enabled" ] || boot=enabled
 	printf '%s\n' "Id=$(basename "$file")" LoadState=loaded ActiveState=$run UnitFileState=$boot "User=$(value User)" \
-		"ExecStart={ argv[]=$(value ExecStart) ; ignore_errors=no }"
+		"ExecStart={ argv[]=$(value ExecStart) ; ignore_errors=no }" ConditionResult=yes
 }
 start() {
 	active && return
