@@ -75,7 +75,7 @@ func (b Book) Run(ctx context.Context) error {
 	return nil
 }
 
-// update records which secrets still fit at this node. The leader also forgets the nodes whose secrets have all changed.
+// update records which secrets still fit at this node. The leader also forgets a node whose secrets have all changed.
 func (r record) update(present map[check.SecretKind][]string, members []cluster.MemberStatus) {
 	i := slices.IndexFunc(members, func(m cluster.MemberStatus) bool { return m.Self })
 	if i < 0 {
