@@ -57,10 +57,23 @@ func (b Book) hashes() map[check.SecretKind][]string {
 	return all
 }
 
-// Note records that a node has the present secrets.
+// Note records that a node has the present secrets. It forgets the nodes whose secrets have all changed.
 func (b Book) Note(ctx context.Context, node string, id uint64) error {
-	present := b.hashes()
-	return b.change(ctx, func(r record) { r[node] = removed{ID: id, Hashes: present} })
+	present, members := b.hashes(), b.Members()
+	return b.change(ctx, func(r record) {
+		maps.DeleteFunc(r, func(_ string, n removed) bool { return len(n.exposed(members)) == 0 })
+		r.add(node, id, present, members)
+	})
+}
+
+// add assumes that all secrets fit at the other members until they report. A later member copies those of another one.
+func (r record) add(node string, id uint64, present map[check.SecretKind][]string, members []cluster.MemberStatus) {
+	r[node] = removed{id, present, map[string][]check.SecretKind{}}
+	for _, m := range members {
+		if m.Name != node {
+			r[node].Valid[m.Name] = valid(present, present)
+		}
+	}
 }
 
 // Run keeps the record up to date until ctx ends. It returns nil.
@@ -75,7 +88,8 @@ func (b Book) Run(ctx context.Context) error {
 	return nil
 }
 
-// update records which secrets still fit at this node. The leader also forgets a node whose secrets have all changed.
+// update records which secrets still fit at this node. A record stays even if none does, because an old secret can
+// return, as with `token shared on`.
 func (r record) update(present map[check.SecretKind][]string, members []cluster.MemberStatus) {
 	i := slices.IndexFunc(members, func(m cluster.MemberStatus) bool { return m.Self })
 	if i < 0 {
@@ -92,9 +106,6 @@ func (r record) update(present map[check.SecretKind][]string, members []cluster.
 			n.Valid[self.Name] = valid(n.Hashes, present)
 		}
 		r[name] = n
-		if self.Leader && len(n.exposed(members)) == 0 {
-			delete(r, name)
-		}
 	}
 }
 
@@ -114,14 +125,10 @@ func (n removed) learn(present map[check.SecretKind][]string, members []cluster.
 	}
 }
 
-// exposed returns the kinds that fit at some member. At one that has not reported yet, all may fit.
+// exposed returns the kinds that fit at some member.
 func (n removed) exposed(members []cluster.MemberStatus) (kinds []check.SecretKind) {
 	for _, m := range members {
-		at, reported := n.Valid[m.Name]
-		if !reported {
-			at = slices.Collect(maps.Keys(n.Hashes))
-		}
-		kinds = append(kinds, at...)
+		kinds = append(kinds, n.Valid[m.Name]...)
 	}
 	slices.Sort(kinds)
 	return slices.Compact(kinds)

@@ -38,15 +38,21 @@ func TestOrder(t *testing.T) {
 			}, members
 		}
 		had, members := at("db1")
-		r := record{"k3": {Hashes: had}}
+		r := record{}
+		r.add("k3", 3, had, members)
 		for rotated := range strings.FieldsSeq(steps) {
 			secrets[rotated] = "new"
 			for _, name := range slices.Concat(names, names) {
 				r.update(at(name))
 			}
 		}
-		if got := fmt.Sprint(r["k3"].exposed(members)); got != want || (len(r) == 0) != (want == "[]") {
-			t.Errorf("after %s, these are valid: %s, in %d records", steps, got, len(r))
+		if got := fmt.Sprint(r["k3"].exposed(members)); got != want {
+			t.Errorf("after %s, these are valid: %s", steps, got)
+		}
+		secrets["r1"] = "old"
+		r.update(at("r1"))
+		if !slices.Contains(r["k3"].exposed(members), check.Tokens) {
+			t.Errorf("after %s, the return of the old tokens goes unnoticed", steps)
 		}
 	}
 }
