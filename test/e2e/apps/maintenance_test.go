@@ -107,4 +107,7 @@ func loseThird(t *testing.T, s *apptest.Site) {
 	if out, err := n2.Run("maintenance", "--wait"); err == nil || !strings.Contains(out, "it is unknown whether") {
 		t.Errorf("a node without a majority: %v: %s", err, out)
 	}
+	if out, err := n2.Run("maintenance"); err == nil || !strings.Contains(out, "no majority of the nodes responds") {
+		t.Errorf("a maintenance without a majority: %v: %s", err, out)
+	}
 }
