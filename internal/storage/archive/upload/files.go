@@ -233,6 +233,9 @@ func (t *term) storePart(ctx context.Context) error {
 	files := t.Stream.Status().Files
 	lacks, parts := t.lacking(files)
 	for i, f := range lacks {
+		if i > 0 && t.awaitsManifest(files, lacks[i-1].Name) {
+			return nil // storeFiles comes to it
+		}
 		has := parts[f.Name]
 		current := i == len(lacks)-1
 		if has.Size >= f.Size || f.Size <= binlog.MagicSize {
@@ -270,6 +273,13 @@ func (t *term) storePart(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaitsManifest reports whether later files must wait until the archive has this one as a whole. If the numbers jump
+// after it, as at a new history, only its manifest tells a reader that no file is missing.
+func (t *term) awaitsManifest(files stream.Files, name string) bool {
+	jumps := files[files.Index(name)+1].Name != archive.File{Name: name}.Following()
+	return jumps && !t.passed(files, name) && !t.blocked(name)
 }
 
 // passed reports whether the archive has a later file as a whole, so that this one was refused.

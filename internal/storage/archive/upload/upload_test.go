@@ -19,6 +19,7 @@ import (
 	"kingbus/internal/raftlog/journal"
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/inspect"
 	"kingbus/test/kit/wait"
 )
 
@@ -171,6 +172,31 @@ func TestSkippedNumbers(t *testing.T) {
 		if st := s.term(in).Status(); st.Files != 3 || st.MissingFiles != 0 {
 			t.Errorf("%+v", st)
 		}
+	})
+}
+
+// TestSkippedNumbersInParts: the cluster can be lost before the archive has the file before the jump as a whole.
+func TestSkippedNumbersInParts(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		s, in := newSource(t), newStore(t)
+		s.file(3)
+		lead := s.term(in)
+		store := func(step func(context.Context) error, files int, complete bool) {
+			t.Helper()
+			time.Sleep(lead.Lag)
+			if err := step(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			has, behind := lead.Archive.Files(), lead.Status().BehindBytes
+			if gaps := inspect.Gaps(has, nil); len(has) != files || len(gaps) > 0 || (behind == 0) != complete {
+				t.Fatalf("the archive has %d files and the gaps %v, and is %d bytes behind", len(has), gaps, behind)
+			}
+		}
+		store(lead.storePart, 1, true)
+		s.named("binlog.100001", 3)
+		store(lead.storePart, 1, false)
+		store(lead.storeFiles, 1, false)
+		store(lead.storePart, 2, true)
 	})
 }
 
