@@ -100,11 +100,7 @@ func New(hosts []string, now time.Time) (*Material, error) {
 		return nil, fmt.Errorf("make CA certificate: %w", err)
 	}
 	m.CAPEM = certificatePEM(caDER)
-	leaf := template("kingbus server", now)
-	leaf.KeyUsage = x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment
-	leaf.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
-	addHosts(leaf, hosts)
-	der, err := x509.CreateCertificate(rand.Reader, leaf, ca, serverKey.Public(), caKey)
+	der, err := x509.CreateCertificate(rand.Reader, serverTemplate(hosts, now), ca, serverKey.Public(), caKey)
 	if err != nil {
 		return nil, fmt.Errorf("make server certificate: %w", err)
 	}
@@ -113,6 +109,29 @@ func New(hosts []string, now time.Time) (*Material, error) {
 		return nil, fmt.Errorf("make server certificate: %w", err)
 	}
 	return m, nil
+}
+
+// SelfSigned generates the certificate of a temporary server, whose clients do not verify it. That needs only one of
+// the three keys of New, which take most of the time.
+func SelfSigned(hosts []string, now time.Time) (tls.Certificate, error) {
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		return tls.Certificate{}, fmt.Errorf("make TLS key: %w", err)
+	}
+	leaf := serverTemplate(hosts, now)
+	der, err := x509.CreateCertificate(rand.Reader, leaf, leaf, key.Public(), key)
+	if err != nil {
+		return tls.Certificate{}, fmt.Errorf("make server certificate: %w", err)
+	}
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
+}
+
+func serverTemplate(hosts []string, now time.Time) *x509.Certificate {
+	leaf := template("kingbus server", now)
+	leaf.KeyUsage = x509.KeyUsageDigitalSignature | x509.KeyUsageKeyEncipherment
+	leaf.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	addHosts(leaf, hosts)
+	return leaf
 }
 
 func template(name string, now time.Time) *x509.Certificate {

@@ -50,14 +50,14 @@ func (f *Feed) Replication(ctx context.Context, a account.Account) (how mysqlctl
 
 // serve starts the server for replicas.
 func (f *Feed) serve() error {
-	material, err := keys.New([]string{f.Address().Host}, time.Now())
+	certificate, err := keys.SelfSigned([]string{f.Address().Host}, time.Now())
 	if err != nil {
 		return err
 	}
 	s, err := server.New(server.Config{
 		Stream: f.binlog, Accounts: f.users, Users: f.users, Port: f.Address().Port,
-		TLS:    &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{material.Server}},
-		RSAKey: material.Password, RequireTLS: true, AllowNative: true,
+		TLS:        &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{certificate}},
+		RequireTLS: true, AllowNative: true,
 	})
 	if err != nil {
 		return err
