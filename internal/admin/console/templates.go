@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -22,13 +23,16 @@ var pages embed.FS
 //go:embed files
 var files embed.FS
 
-var parsed = template.Must(template.New("").Funcs(template.FuncMap{
-	"size": size, "ms": milliseconds, "short": short, "prose": prose, "visible": visible, "count": count,
-	"utc": utc, "span": span,
-}).ParseFS(pages, "pages/*.html"))
+// parsed returns the templates. Most starts of kingbus are commands, which never need them.
+var parsed = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("").Funcs(template.FuncMap{
+		"size": size, "ms": milliseconds, "short": short, "prose": prose, "visible": visible, "count": count,
+		"utc": utc, "span": span,
+	}).ParseFS(pages, "pages/*.html"))
+})
 
 // render writes a page.
-func render(w io.Writer, name string, data any) error { return parsed.ExecuteTemplate(w, name, data) }
+func render(w io.Writer, name string, data any) error { return parsed().ExecuteTemplate(w, name, data) }
 
 // asset returns a file that the pages load, and its media type. The error is fs.ErrNotExist.
 func asset(name string) (b []byte, kind string, err error) {

@@ -75,12 +75,12 @@ func durationUnit(name string) time.Duration {
 }
 
 // generatedRE matches a number as YAML and Helm write it.
-var generatedRE = regexp.MustCompile(`^[0-9]{1,20}(_[0-9]{3}){0,6}(\.[0-9]{1,20})?([eE]\+?[0-9]{1,2})?$`)
+var generatedRE = Pattern(`^[0-9]{1,20}(_[0-9]{3}){0,6}(\.[0-9]{1,20})?([eE]\+?[0-9]{1,2})?$`)
 
 // Digits returns a whole number like 1e+06, 1_000 or 3.0 as plain digits. It only trims any other text.
 func Digits(s string) string {
 	s = strings.TrimSpace(s)
-	if generatedRE.MatchString(s) {
+	if generatedRE().MatchString(s) {
 		if n, ok := new(big.Rat).SetString(strings.ReplaceAll(s, "_", "")); ok && n.IsInt() {
 			return n.RatString()
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 	"unicode"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/optionfile"
@@ -130,7 +131,7 @@ func parse(text string) ([]optionfile.Line, error) {
 			"`kingbus server options --all` again, and check that it has succeeded", lastLine)
 	}
 	for _, l := range lines {
-		if !optionName.MatchString(l.Name) {
+		if !optionName().MatchString(l.Name) {
 			return nil, fmt.Errorf("line %d of the options does not begin with the name of an option", l.Number)
 		}
 	}
@@ -189,7 +190,7 @@ func (c *check) plugin(line int, plugin string) {
 	library := libraryOf(plugin)
 	if reason := neverLoaded(plugin); reason != "" {
 		c.refuse(line, "the plugin %.100q must not be copied, because %s. Remove it from the file", library, reason)
-	} else if _, err := os.Stat(filepath.Join(c.PluginDir, library)); err != nil || !optionName.MatchString(library) {
+	} else if _, err := os.Stat(filepath.Join(c.PluginDir, library)); err != nil || !optionName().MatchString(library) {
 		c.refuse(line, "the source has the plugin %.100q, which is not in %s. Install its package on this machine, or "+
 			"remove the line if nothing needs the plugin", library, c.PluginDir)
 	}
@@ -257,7 +258,7 @@ func (c *check) validate(ctx context.Context, server *service.Server, text strin
 	return help, nil
 }
 
-var plainName = regexp.MustCompile(`^[\w/+:-]{1,64}$`)
+var plainName = input.Pattern(`^[\w/+:-]{1,64}$`)
 
 // data judges the options that depend on the data directory.
 func (c *check) data(ctx context.Context, s instance.State, help string) (failed error) {
@@ -283,7 +284,7 @@ func (c *check) data(ctx context.Context, s instance.State, help string) (failed
 			"replace its data, give --before-copy", name, o.Setting, s.Variables[name])
 	}
 	if o, given := c.given["default_time_zone"]; given && !strings.EqualFold(o.Value, "SYSTEM") &&
-		(!plainName.MatchString(o.Value) ||
+		(!plainName().MatchString(o.Value) ||
 			!finds("SELECT 1 FROM DUAL WHERE CONVERT_TZ(NOW(), '+00:00', '"+o.Value+"') IS NOT NULL")) {
 		c.refuse(o.Number, "this server does not know the time zone %.100q, and would not start. Load the zones with "+
 			"`mysql_tzinfo_to_sql /usr/share/zoneinfo | mysql --init-command='SET sql_log_bin = 0' mysql`", o.Value)
@@ -291,7 +292,7 @@ func (c *check) data(ctx context.Context, s instance.State, help string) (failed
 	for _, name := range []string{"default_storage_engine", "default_tmp_storage_engine", "enforce_storage_engine"} {
 		o := c.given[name]
 		if o.Value != "" && !strings.Contains(help, "__"+strings.ToLower(o.Value)+"[") &&
-			(!plainName.MatchString(o.Value) ||
+			(!plainName().MatchString(o.Value) ||
 				!finds("SELECT 1 FROM information_schema.engines WHERE support <> 'NO' AND engine = '"+o.Value+"'")) {
 			c.refuse(o.Number, "this server lacks the storage engine %.100q, and would not start. Install it with "+
 				"INSTALL PLUGIN", o.Value)

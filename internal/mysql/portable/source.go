@@ -10,10 +10,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/mysql/instance"
 	"kingbus/internal/mysql/service"
 	"kingbus/internal/mysql/sysvar"
@@ -31,7 +31,7 @@ const (
 // layout are the variables that must fit a data directory.
 var layout = []string{"lower_case_table_names", "innodb_page_size", "aria_block_size", "innodb_data_file_path"}
 
-var optionName = regexp.MustCompile(`^[\w.-]{1,200}$`)
+var optionName = input.Pattern(`^[\w.-]{1,200}$`)
 
 // source is what Read has found.
 type source struct {
@@ -142,7 +142,7 @@ func (s source) options(withSecrets bool) sysvar.Options {
 				sysvar.NotCopied{Variable: o.Variable, Reason: reason})
 		}
 		switch reason := sysvar.NeverCopied(o.Variable); {
-		case o.Persisted, !optionName.MatchString(name), slices.ContainsFunc(out.Lines, replaces):
+		case o.Persisted, !optionName().MatchString(name), slices.ContainsFunc(out.Lines, replaces):
 		case reason == "" && o.Variable != strings.ToLower(o.Variable):
 			out.Warnings = append(out.Warnings, o.Place()+" is left out, because MySQL ignores a name with capitals")
 		case o.Variable == "plugin_load": // it would also empty the list of the replica
@@ -170,7 +170,7 @@ func (s source) options(withSecrets bool) sysvar.Options {
 	}
 	for _, name := range s.libraries {
 		same := func(plugin string) bool { return libraryOf(plugin) == libraryOf(name) }
-		if optionName.MatchString(name) && neverLoaded(name) == "" && !slices.ContainsFunc(loaded, same) {
+		if optionName().MatchString(name) && neverLoaded(name) == "" && !slices.ContainsFunc(loaded, same) {
 			plugins = append(plugins, needsLibrary+libraryOf(name))
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"kingbus/internal/base/input"
 	"kingbus/internal/base/machine"
 	"kingbus/internal/base/textfile"
 )
@@ -22,7 +23,7 @@ import (
 // usualUnits are those of Debian, Ubuntu and Red Hat. Several names can be aliases of one unit.
 var usualUnits = []string{"mariadb", "mysql", "mysqld"}
 
-var unitName = regexp.MustCompile(`^\w[\w.@:-]{0,200}$`)
+var unitName = input.Pattern(`^\w[\w.@:-]{0,200}$`)
 
 // Command is how a server is started.
 type Command struct {
@@ -43,7 +44,7 @@ func Find(ctx context.Context, unit string) (*Server, error) {
 	names := usualUnits
 	if unit != "" {
 		names = []string{strings.TrimSuffix(unit, ".service")}
-		if !unitName.MatchString(unit) {
+		if !unitName().MatchString(unit) {
 			return nil, fmt.Errorf("%.80q is not the name of a unit", unit)
 		}
 	}

@@ -88,8 +88,8 @@ func scaleOf(c *rows.Column) scale {
 }
 
 var (
-	numberSyntax   = regexp.MustCompile(`^[-+]?(\d{1,99}(\.\d{0,99})?|\.\d{1,99})([eE][-+]?\d{1,3})?$`)
-	bitsSyntax     = regexp.MustCompile(`^b'[01]{1,64}'$`)
+	numberSyntax   = input.Pattern(`^[-+]?(\d{1,99}(\.\d{0,99})?|\.\d{1,99})([eE][-+]?\d{1,3})?$`)
+	bitsSyntax     = input.Pattern(`^b'[01]{1,64}'$`)
 	momentSyntax   = regexp.MustCompile(`^\d{4}-(0\d|1[0-2])-[0-3]\d( [0-2]\d:[0-5]\d:[0-5]\d(\.\d*)?)?$`)
 	durationSyntax = regexp.MustCompile(`^(-?)(\d{1,3}):([0-5]\d)(:[0-5]\d(?:\.\d{0,9})?)?$`)
 )
@@ -103,7 +103,7 @@ func (s scale) printed(text string) (_ string, ok bool) {
 		if i := slices.Index([]string{"false", "true"}, strings.ToLower(text)); i >= 0 {
 			return strconv.Itoa(i), true
 		}
-		return text, numberSyntax.MatchString(text) || bitsSyntax.MatchString(text)
+		return text, numberSyntax().MatchString(text) || bitsSyntax().MatchString(text)
 	case moments:
 		if at, err := input.Time(text, time.UTC); err == nil { // a server can also store dates such as 0000-00-00
 			text = at.UTC().Format("2006-01-02 15:04:05.999999999")

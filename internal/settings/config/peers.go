@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -41,11 +40,11 @@ type Peers struct {
 
 // nodeNameRE matches names of nodes. Names are used as arguments and in URLs, so they must not
 // begin with a dash or a dot.
-var nodeNameRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+var nodeNameRE = input.Pattern(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
 // CheckNodeName returns an error if name is not a valid name for a node.
 func CheckNodeName(name string) error {
-	if nodeNameRE.MatchString(name) {
+	if nodeNameRE().MatchString(name) {
 		return nil
 	}
 	shown := fmt.Sprintf("%.80q", name)
@@ -69,7 +68,7 @@ func nodeName(c *Config, text string) error {
 func HostNodeName(host string) string {
 	label, _, _ := strings.Cut(host, ".")
 	name := strings.Map(func(r rune) rune {
-		if !nodeNameRE.MatchString("a" + string(r)) {
+		if !nodeNameRE().MatchString("a" + string(r)) {
 			return '-'
 		}
 		return r

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"kingbus/internal/base/budget"
@@ -59,8 +60,13 @@ const minElection = 50 * time.Millisecond
 // userPrefix begins the names of the users' own variables. No setting may have it.
 const userPrefix = envPrefix + "USER_"
 
-// Settings returns all settings, in the order of the help text.
-func Settings() []Setting {
+// Settings returns all settings, in the order of the help text. Callers share the list, and must not change it.
+func Settings() []Setting { return settings() }
+
+// settings builds the list once, because each of the commands takes its flags from it.
+var settings = sync.OnceValue(listSettings)
+
+func listSettings() []Setting {
 	all := slices.Concat(
 		nodeSettings(), peerSettings(), caSettings(), sourceSettings(), failoverSettings(), replicaSettings(),
 		readsSettings(), retentionSettings(), archiveSettings(), dataKeySettings(), notifySettings(), processSettings(),

@@ -16,8 +16,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"time"
+
+	"kingbus/internal/base/input"
 )
 
 // Default limits of a slot.
@@ -63,11 +64,11 @@ type ValueError struct{ text string }
 
 func (e *ValueError) Error() string { return e.text }
 
-var names = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$`)
+var names = input.Pattern(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$`)
 
 // check sets default values, and returns an error for invalid ones.
 func (s *Slot) check() error {
-	if !names.MatchString(s.Name) {
+	if !names().MatchString(s.Name) {
 		return &ValueError{fmt.Sprintf("%.64q cannot be the name of a slot: use up to 64 letters, digits, _, - and .",
 			s.Name)}
 	}

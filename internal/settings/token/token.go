@@ -13,12 +13,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"kingbus/internal/base/formats"
+	"kingbus/internal/base/input"
 	"kingbus/internal/raftlog/meta"
 )
 
@@ -39,11 +39,11 @@ var (
 	ErrSharing = errors.New("the shared tokens can be on, read-only or off")
 )
 
-var validName = regexp.MustCompile(`^[a-z0-9][a-z0-9._@-]{0,47}$`)
+var validName = input.Pattern(`^[a-z0-9][a-z0-9._@-]{0,47}$`)
 
 // CheckName returns ErrName for a name that no token can have.
 func CheckName(name string) error {
-	if !validName.MatchString(name) {
+	if !validName().MatchString(name) {
 		return ErrName
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"kingbus/internal/base/input"
@@ -117,8 +118,12 @@ const (
 	maxWait = 100 * 24 * time.Hour
 )
 
-// Definitions returns all variables.
-func Definitions() []Definition {
+// Definitions returns all variables. Callers share the list, and must not change it.
+func Definitions() []Definition { return definitions() }
+
+var definitions = sync.OnceValue(listDefinitions)
+
+func listDefinitions() []Definition {
 	return slices.Concat(retention(), archiving(), acknowledgement(), replicas(), failover(), steering(),
 		rejoin(), sourceSyncs(), placement(), reads(), networks(), window(), loopback(), hiddenStatements(),
 		plainText(), comparing())

@@ -48,7 +48,7 @@ If the archive has anything but marks, the command changes nothing, and its exit
 	cmd.MarkFlagsMutuallyExclusive("mark", "clear")
 	out := cli.JSONFlag(cmd, p)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if cmd.Flags().Changed("mark") && !cli.InstanceRE.MatchString(probe.mark) {
+		if cmd.Flags().Changed("mark") && !cli.InstanceRE().MatchString(probe.mark) {
 			return cli.UsageError("--mark: a name has 1 to 64 letters, digits, dots, underscores and dashes")
 		}
 		if args[0] == "" {
@@ -106,7 +106,7 @@ func listMarks(ctx context.Context, s store.Store) ([]string, error) {
 			return nil, err
 		}
 		name, is := strings.CutPrefix(o.Name, markPrefix)
-		if !is || !cli.InstanceRE.MatchString(name) || o.Size != int64(len(name)+1) || len(marks) == maxMarks {
+		if !is || !cli.InstanceRE().MatchString(name) || o.Size != int64(len(name)+1) || len(marks) == maxMarks {
 			return nil, fmt.Errorf("%s is not empty: it contains %q. A new cluster needs an empty directory or "+
 				"prefix. If all nodes of this archive are lost, see docs/disaster-recovery.md", s, o.Name)
 		}

@@ -6,10 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"kingbus/internal/base/input"
 )
 
 // InstanceFlag is the flag of all commands that selects one of several nodes on this machine.
@@ -50,7 +51,7 @@ func InstanceOf(cmd *cobra.Command) string {
 const InstanceExt = ".yaml"
 
 // InstanceRE matches names that mean the same in the names of a file and of a unit.
-var InstanceRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+var InstanceRE = input.Pattern(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
 // InstanceNames returns the names of the nodes whose settings are beside the packaged ones.
 func InstanceNames(p Process) ([]string, error) {
@@ -60,7 +61,7 @@ func InstanceNames(p Process) ([]string, error) {
 	}
 	var names []string
 	for _, f := range found {
-		if name, ok := strings.CutSuffix(f.Name(), InstanceExt); ok && InstanceRE.MatchString(name) && !f.IsDir() {
+		if name, ok := strings.CutSuffix(f.Name(), InstanceExt); ok && InstanceRE().MatchString(name) && !f.IsDir() {
 			names = append(names, name)
 		}
 	}
@@ -69,7 +70,7 @@ func InstanceNames(p Process) ([]string, error) {
 
 // InstanceFile returns the file with the settings of a node on this machine.
 func InstanceFile(p Process, name string) (string, error) {
-	if !InstanceRE.MatchString(name) {
+	if !InstanceRE().MatchString(name) {
 		return "", fmt.Errorf("--%s %.64q: a name has 1 to 64 letters, digits, dots, underscores and dashes",
 			InstanceFlag, name)
 	}

@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -123,7 +122,7 @@ func (s *Setup) settingsFile() (string, error) {
 	switch {
 	case name != "" && file != "":
 		return "", fmt.Errorf("--%s and --config cannot be used together: both name settings", InstanceFlag)
-	case name != "" && !InstanceRE.MatchString(name):
+	case name != "" && !InstanceRE().MatchString(name):
 		return "", fmt.Errorf("--%s: a name has 1 to 64 letters, digits, dots, underscores and dashes",
 			InstanceFlag)
 	case name != "":
@@ -141,7 +140,7 @@ func (s *Setup) Local() (enroll.Local, error) {
 	host := strings.Trim(cmp.Or(s.host, hostname), "[]")
 	hosts := slices.Concat([]string{host}, s.names)
 	for _, name := range hosts {
-		if net.ParseIP(name) == nil && !HostRE.MatchString(name) {
+		if net.ParseIP(name) == nil && !HostRE().MatchString(name) {
 			return enroll.Local{}, UsageError("--host and --tls-name need a host name or an IP address, " +
 				"without a port")
 		}
@@ -292,12 +291,12 @@ func (s *Setup) checkDataKey(from config.DataKey, settings map[string]string) er
 }
 
 // HostRE matches the names that a certificate can have.
-var HostRE = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_][A-Za-z0-9_.-]{0,250}$`)
+var HostRE = input.Pattern(`^(\*\.)?[A-Za-z0-9_][A-Za-z0-9_.-]{0,250}$`)
 
 // OwnNames returns the names and addresses of this machine.
 func OwnNames(hostname string) []string {
 	var names []string
-	if HostRE.MatchString(hostname) {
+	if HostRE().MatchString(hostname) {
 		names = append(names, hostname)
 	}
 	addresses, _ := net.InterfaceAddrs() // after an error, the certificate has only names

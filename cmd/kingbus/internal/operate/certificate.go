@@ -75,7 +75,7 @@ func isHost(name string) bool {
 	if ip := net.ParseIP(name); ip != nil {
 		return !ip.IsUnspecified()
 	}
-	return cli.HostRE.MatchString(name)
+	return cli.HostRE().MatchString(name)
 }
 
 // spelledHosts returns each name and address once, in one spelling.

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"os/signal"
-	"regexp"
 	"strings"
 	"syscall"
 
@@ -18,6 +17,7 @@ import (
 	"kingbus/cmd/kingbus/internal/monitor"
 	"kingbus/internal/admin/api"
 	"kingbus/internal/admin/enroll"
+	"kingbus/internal/base/input"
 	"kingbus/internal/base/machine"
 	"kingbus/internal/base/textfile"
 	"kingbus/internal/mysql/portable"
@@ -113,12 +113,12 @@ func serverInstallCommand(p cli.Process) *cobra.Command {
 }
 
 // bindAddress matches what the servers accept, and nothing that has a meaning in an option file.
-var bindAddress = regexp.MustCompile(`^[\w.:*,/%-]{0,1000}$`)
+var bindAddress = input.Pattern(`^[\w.:*,/%-]{0,1000}$`)
 
 func (in *installation) readFlags() (err error) {
 	in.RestartNode, in.Places = in.RestartNode || in.RestartServer, cli.UsualPlaces(in.p)
 	switch {
-	case !bindAddress.MatchString(in.BindAddress):
+	case !bindAddress().MatchString(in.BindAddress):
 		return fmt.Errorf("--bind-address %.80q is not an address, such as 0.0.0.0", in.BindAddress)
 	case in.optionsFile == "-" && in.passwordFile == "-":
 		return errors.New("--options and --password-file cannot both read the standard input: give one a file")
