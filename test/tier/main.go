@@ -45,6 +45,7 @@ type options struct {
 	list     string
 	shard    shard
 	slowest  int
+	scratch  string
 }
 
 func main() {
@@ -59,6 +60,7 @@ func main() {
 	flag.StringVar(&o.list, "list", "", "write the name, the result and the seconds of each test to this `file`")
 	flag.Var(&o.shard, "shard", "after the first pass, \"all\" runs only the packages of shard `K/N`")
 	flag.IntVar(&o.slowest, "slowest", 0, "print this `number` of the slowest tests")
+	flag.StringVar(&o.scratch, "scratch", "", "`directory` for the files of tests with servers, such as a tmpfs")
 	flag.Usage = func() {
 		fmt.Fprint(os.Stderr, usage)
 		flag.PrintDefaults()

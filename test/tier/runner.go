@@ -125,6 +125,9 @@ func (r *runner) command(ctx context.Context, j job) *exec.Cmd {
 	if j.race {
 		env = append(env, raceEnv...)
 	}
+	if j.servers > 0 && r.scratch != "" {
+		env = append(env, "TMPDIR="+r.scratch)
+	}
 	if j.simulation {
 		// Servers have timeouts in real time, so they get the CPUs first. A simulation may then wait long for its
 		// turn, which bubble must not take for a test that hangs.

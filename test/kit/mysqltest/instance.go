@@ -265,6 +265,8 @@ func (i *Instance) options() []string {
 		opts = append(opts, "--innodb-doublewrite=ON")
 		// The default of fs.aio-max-nr is enough for only about 25 servers on a machine.
 		opts = append(opts, "--innodb-use-native-aio=OFF")
+		// With few CPUs, a thread that spins only delays the one for which it waits.
+		opts = append(opts, "--innodb-sync-spin-loops=0", "--loose-innodb-log-spin-cpu-abs-lwm=4294967295")
 	}
 	if f == MariaDB118 {
 		opts = append(opts, "--ssl-cert="+i.certificate(), "--ssl-key="+i.certificate())
