@@ -245,6 +245,7 @@ func TestLoggedCause(t *testing.T) {
 
 // TestRecordWritesLittle: a further record does not write the earlier ones to the log again.
 func TestRecordWritesLittle(t *testing.T) {
+	need.NoRace(t)
 	bubble.Test(t, func(t *testing.T) {
 		s := newTrueSite(t, formats.Newest, "s", "r")
 		for i := range 320 {

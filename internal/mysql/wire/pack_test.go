@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"kingbus/test/kit/bubble"
 	"kingbus/test/kit/need"
 )
 
@@ -172,8 +173,11 @@ func isA[E error](err error) bool {
 	return errors.As(err, &e)
 }
 
-// TestPackTimeout: a read that timed out anywhere within a pack may be repeated.
-func TestPackTimeout(t *testing.T) {
+// TestPackTimeout: a read that timed out anywhere within a pack may be repeated. In real time, a slow machine would
+// pass each deadline before the read begins.
+func TestPackTimeout(t *testing.T) { bubble.Test(t, testPackTimeout) }
+
+func testPackTimeout(t *testing.T) {
 	for _, how := range []Compression{{Zlib, zlibLevel}, {Zstd, 3}} {
 		want := pattern(300)
 		packet := frame(0, want)
@@ -190,7 +194,7 @@ func TestPackTimeout(t *testing.T) {
 			}
 		})
 		c := packedConn(in, how)
-		c.SetTimeouts(time.Microsecond, 0)
+		c.SetTimeouts(7*time.Microsecond, 0)
 		timeouts := 0
 		for got := 0; got < 2; {
 			p, err := c.ReadPacket(1000)
