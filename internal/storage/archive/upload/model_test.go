@@ -25,6 +25,7 @@ import (
 
 	"kingbus/internal/raftlog/meta"
 	"kingbus/internal/storage/archive"
+	"kingbus/internal/storage/archive/inspect"
 	"kingbus/internal/storage/archive/store"
 	"kingbus/internal/storage/stream"
 	"kingbus/test/kit/need"
@@ -42,8 +43,8 @@ var (
 // refuses requests, carries some out without an answer, or does not answer at all for a while.
 //
 // Retention removes what the archive has from the nodes as soon as the settings of the cluster allow it. At each
-// moment, every file is on the nodes or whole in the archive, and the archive gets the files in their order. Nodes
-// that are cut off remove nothing. In the end, the archive has everything, and nothing twice.
+// moment, every file is on the nodes or whole in the archive, and the archive gets the files in their order. A
+// reader sees no gap. Nodes that are cut off remove nothing. In the end, the archive has everything, and nothing twice.
 func TestModel(t *testing.T) {
 	need.NoRace(t)
 	first, runs := cmp.Or(*modelFirst, seed.Of(t)), cmp.Or(*modelRuns, need.Size(t, 2, need.More(t, 8, 20)))
@@ -65,6 +66,7 @@ type model struct {
 	members []*member
 	group   sync.WaitGroup
 	whole   map[string]bool // files that the archive has had, with the right contents
+	skipped int             // numbers of files
 
 	mu     sync.Mutex
 	rng    *rand.Rand
@@ -108,7 +110,7 @@ func (m *model) run() {
 	for began := time.Now(); time.Since(began) < 5*time.Minute; time.Sleep(m.upTo(2 * time.Second)) {
 		switch {
 		case m.chance(0.25):
-			m.file(1)
+			m.rotate()
 		default:
 			m.transactions(1 + int(m.upTo(3)))
 		}
@@ -129,7 +131,7 @@ func (m *model) run() {
 	}
 	m.stop()
 	m.vault.age()
-	m.file(1)
+	m.rotate()
 	leader.start()
 	for !m.complete(leader) {
 		time.Sleep(time.Second)
@@ -140,6 +142,14 @@ func (m *model) run() {
 	m.check()
 	leader.kill()
 	m.once()
+}
+
+// rotate begins the next file. Sometimes the numbers jump, as at a new history.
+func (m *model) rotate() {
+	if m.chance(0.2) {
+		m.skipped += 1000
+	}
+	m.named(fmt.Sprintf("binlog.%06d", len(m.want)+1+m.skipped), 1)
 }
 
 func (m *model) stop() {
@@ -199,6 +209,9 @@ func (m *model) check() {
 	a := archive.New(archive.Config{Store: memory{m.vault}})
 	if err := a.Refresh(m.t.Context()); err != nil {
 		m.t.Fatal(err)
+	}
+	if gaps := inspect.Gaps(a.Files(), nil); len(gaps) > 0 {
+		m.t.Fatalf("a reader of the archive sees the gaps %+v", gaps)
 	}
 	has := map[string]archive.File{}
 	for _, f := range a.Files() {
