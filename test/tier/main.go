@@ -16,6 +16,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -48,6 +49,18 @@ type options struct {
 	scratch  string
 }
 
+// setScratch makes the path absolute, because each test runs in the directory of its package.
+func (o *options) setScratch(dir string) (err error) {
+	if dir == "" {
+		return nil
+	}
+	if _, err := os.ReadDir(dir); err != nil {
+		return err
+	}
+	o.scratch, err = filepath.Abs(dir)
+	return err
+}
+
 func main() {
 	var o options
 	flag.IntVar(&o.jobs, "jobs", 3, "number of packages that run at once")
@@ -60,7 +73,7 @@ func main() {
 	flag.StringVar(&o.list, "list", "", "write the name, the result and the seconds of each test to this `file`")
 	flag.Var(&o.shard, "shard", "after the first pass, \"all\" runs only the packages of shard `K/N`")
 	flag.IntVar(&o.slowest, "slowest", 0, "print this `number` of the slowest tests")
-	flag.StringVar(&o.scratch, "scratch", "", "`directory` for the files of tests with servers, such as a tmpfs")
+	flag.Func("scratch", "`directory` for the files of tests with servers, such as a tmpfs", o.setScratch)
 	flag.Usage = func() {
 		fmt.Fprint(os.Stderr, usage)
 		flag.PrintDefaults()

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -231,5 +232,25 @@ func TestNextKind(t *testing.T) {
 	}
 	if got := nextKind(kinds).name; got != "less" {
 		t.Errorf("got the kind %q", got)
+	}
+}
+
+// TestScratch: only jobs with servers use the directory, and they find it from any package.
+func TestScratch(t *testing.T) {
+	r, _ := newRunner()
+	if err := r.setScratch("missing"); err == nil {
+		t.Error("a missing directory is accepted")
+	}
+	here, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := r.setScratch("."); err != nil {
+		t.Fatal(err)
+	}
+	for servers, want := range []bool{false, true} {
+		if got := slices.Contains(r.command(t.Context(), job{servers: servers}).Env, "TMPDIR="+here); got != want {
+			t.Errorf("with %d servers, the job uses the directory: %t", servers, got)
+		}
 	}
 }
